@@ -36,7 +36,7 @@ type (
 // DefaultRequeueIntervals returns the requeue intervals that the controllers use in production.
 func DefaultRequeueIntervals() RequeueIntervals {
 	return RequeueIntervals{
-		AfterStep: 50 * time.Millisecond, WhileWaiting: 2 * time.Second, WhileIdle: 15 * time.Second,
+		DelayAfterChange: 50 * time.Millisecond, WaitingPollInterval: 2 * time.Second, IdlePollInterval: 15 * time.Second,
 		InitialErrorBackoff: 100 * time.Millisecond, MaxErrorBackoff: 15 * time.Second,
 	}
 }
@@ -45,6 +45,6 @@ func DefaultRequeueIntervals() RequeueIntervals {
 // longer than the defaults, because there may be thousands of keyspaces to poll.
 func KeyspaceRequeueIntervals() RequeueIntervals {
 	p := DefaultRequeueIntervals()
-	p.WhileWaiting, p.WhileIdle = 15*time.Second, 5*time.Minute
+	p.WaitingPollInterval, p.IdlePollInterval = 15*time.Second, 5*time.Minute
 	return p
 }

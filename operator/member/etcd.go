@@ -256,7 +256,7 @@ const (
 	headerCommitIndex      = "metastore-committed"
 	headerLastLogIndex     = "metastore-log-index"
 	headerLastLogTerm      = "metastore-log-term"
-	headerGroupLogEnds     = "metastore-other-logs"
+	headerLastLogEntries   = "metastore-other-logs"
 	headerSettings         = "metastore-settings"
 	headerWriteFingerprint = "metastore-written"
 )
@@ -281,7 +281,7 @@ func getStatus(ctx context.Context, c *clientv3.Client) (Status, error) {
 		RaftTerm:            r.RaftTerm,
 		LastLogTerm:         parseUintHeader(header, headerLastLogTerm),
 		LastLogIndex:        parseUintHeader(header, headerLastLogIndex),
-		LogEndByGroup:       parseGroupLogEnds(header),
+		LastLogEntryByGroup: parseLastLogEntriesHeader(header),
 		EffectiveTuningJSON: strings.Join(header.Get(headerSettings), ""),
 		DBSizeBytes:         r.DbSize,
 		DBUsedBytes:         r.DbSizeInUse,
@@ -302,7 +302,7 @@ func statusFromHeaders(header metadata.MD) (s Status, ok bool) {
 		ID: ID(parseUintHeader(header, headerMemberID)), ClusterID: parseUintHeader(header, headerClusterID),
 		Version:     strings.Join(header.Get(headerVersion), ""),
 		RaftIndex:   parseUintHeader(header, headerCommitIndex),
-		LastLogTerm: parseUintHeader(header, headerLastLogTerm), LastLogIndex: parseUintHeader(header, headerLastLogIndex), LogEndByGroup: parseGroupLogEnds(header),
+		LastLogTerm: parseUintHeader(header, headerLastLogTerm), LastLogIndex: parseUintHeader(header, headerLastLogIndex), LastLogEntryByGroup: parseLastLogEntriesHeader(header),
 		EffectiveTuningJSON: strings.Join(header.Get(headerSettings), ""),
 		Errors:              []string{rpctypes.ErrNoLeader.Error()},
 	}
@@ -318,16 +318,16 @@ func parseUintHeader(header metadata.MD, name string) uint64 {
 	return 0
 }
 
-// parseGroupLogEnds parses a header such as "2:7/31 3:6/40", which means that the log of group 2 ends at term 7,
+// parseLastLogEntriesHeader parses a header such as "2:7/31 3:6/40", which means that the log of group 2 ends at term 7,
 // index 31. Older members do not send the header.
-func parseGroupLogEnds(header metadata.MD) map[int]LogEnd {
-	if len(header.Get(headerGroupLogEnds)) == 0 {
+func parseLastLogEntriesHeader(header metadata.MD) map[int]RaftLogPosition {
+	if len(header.Get(headerLastLogEntries)) == 0 {
 		return nil
 	}
-	logs := map[int]LogEnd{}
-	for _, text := range strings.Fields(strings.Join(header.Get(headerGroupLogEnds), " ")) {
+	logs := map[int]RaftLogPosition{}
+	for _, text := range strings.Fields(strings.Join(header.Get(headerLastLogEntries), " ")) {
 		var group int
-		var end LogEnd
+		var end RaftLogPosition
 		if _, err := fmt.Sscanf(text, "%d:%d/%d", &group, &end.Term, &end.Index); err == nil {
 			logs[group] = end
 		}
@@ -361,14 +361,14 @@ func memberFromProto(m *pb.Member) Member {
 	}
 }
 
-// translateError maps the etcd client errors that callers check for to ErrNotFound and ErrNotReadyForChange.
+// translateError maps the etcd client errors that callers check for to ErrMemberNotFound and ErrTemporarilyRejected.
 func translateError(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrMemberNotFound):
-		return ErrNotFound
+		return ErrMemberNotFound
 	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady), errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted),
 		errors.Is(err, rpctypes.ErrNoLeader), errors.Is(err, rpctypes.ErrNotLeader):
-		return fmt.Errorf("%w: %w", ErrNotReadyForChange, err)
+		return fmt.Errorf("%w: %w", ErrTemporarilyRejected, err)
 	default:
 		return err
 	}

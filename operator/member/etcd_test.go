@@ -36,7 +36,7 @@ func (s *server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLastLogIndex, "31", headerLastLogTerm, "3", headerGroupLogEnds, "2:3/7 4:2/9", headerSettings, "{}", headerWriteFingerprint, "7f"))
+	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLastLogIndex, "31", headerLastLogTerm, "3", headerLastLogEntries, "2:3/7 4:2/9", headerSettings, "{}", headerWriteFingerprint, "7f"))
 }
 
 func (s *server) MemberList(_ context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -109,7 +109,7 @@ func TestObserveUsesTheNewestMemberList(t *testing.T) {
 	if v.MemberListErr != nil || len(v.Members) != 2 || v.Members[0].ID != 1 || !v.Members[1].IsLearner {
 		t.Fatalf("members %+v, %v", v.Members, v.MemberListErr)
 	}
-	if logs := v.StatusByEndpoint[cut].LogEndByGroup; !maps.Equal(logs, map[int]LogEnd{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
+	if logs := v.StatusByEndpoint[cut].LastLogEntryByGroup; !maps.Equal(logs, map[int]RaftLogPosition{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
 		t.Errorf("the logs of the other groups end with %v", logs)
 	}
 	if len(v.StatusByEndpoint) != 3 || v.StatusByEndpoint[cut].ID != 3 || v.StatusByEndpoint[cut].AppliedIndex != 30 || v.StatusByEndpoint[cut].ClusterID != 0xc || v.StatusByEndpoint[cut].LastLogIndex != 31 || v.StatusByEndpoint[cut].LastLogTerm != 3 ||
@@ -146,10 +146,10 @@ func TestMembershipErrorsAreTranslated(t *testing.T) {
 	s := &server{promote: rpctypes.ErrGRPCLearnerNotReady, added: make(chan *pb.MemberAddRequest, 1)}
 	endpoint := serve(t, s)
 	e := NewEtcdClient(Options{})
-	if err := e.PromoteLearner(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrNotReadyForChange) {
+	if err := e.PromoteLearner(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrTemporarilyRejected) {
 		t.Errorf("promote: %v", err)
 	}
-	if err := e.RemoveMember(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrNotFound) {
+	if err := e.RemoveMember(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrMemberNotFound) {
 		t.Errorf("remove: %v", err)
 	}
 	id, err := e.AddLearner(t.Context(), []string{endpoint}, "http://x-1.x-peers.ns.svc:2380")
@@ -173,10 +173,10 @@ func TestNoEndpointIsAnError(t *testing.T) {
 // An older member does not report the logs of additional Raft groups. That must be distinguishable from a
 // member that reports having no such groups.
 func TestGroupLogsOfOlderMembers(t *testing.T) {
-	if logs := parseGroupLogEnds(metadata.Pairs(headerLastLogIndex, "31")); logs != nil {
+	if logs := parseLastLogEntriesHeader(metadata.Pairs(headerLastLogIndex, "31")); logs != nil {
 		t.Errorf("an older member has %v", logs)
 	}
-	if logs := parseGroupLogEnds(metadata.Pairs(headerGroupLogEnds, "")); logs == nil || len(logs) > 0 {
+	if logs := parseLastLogEntriesHeader(metadata.Pairs(headerLastLogEntries, "")); logs == nil || len(logs) > 0 {
 		t.Errorf("a member without other groups has %#v", logs)
 	}
 }
@@ -187,7 +187,7 @@ func TestOnlyTransientErrorsAreErrNotReady(t *testing.T) {
 		rpctypes.ErrGRPCTimeout: false, rpctypes.ErrGRPCMemberNotLearner: false,
 	} {
 		err := NewEtcdClient(Options{}).PromoteLearner(t.Context(), []string{serve(t, &server{promote: refusal})}, 1)
-		if errors.Is(err, ErrNotReadyForChange) != want || !errors.Is(err, rpctypes.Error(refusal)) {
+		if errors.Is(err, ErrTemporarilyRejected) != want || !errors.Is(err, rpctypes.Error(refusal)) {
 			t.Errorf("%v became %v", refusal, err)
 		}
 	}

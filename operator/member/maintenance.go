@@ -40,7 +40,7 @@ func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 
 // timedOutAfterReachingMember reports whether err is a timeout of a request that did reach the member. The
 // member then continues the operation in the background.
-func continuesInBackground(ctx context.Context, c *clientv3.Client, err error) bool {
+func timedOutAfterReachingMember(ctx context.Context, c *clientv3.Client, err error) bool {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
 	// The gRPC deadline is propagated to the member, which may return DeadlineExceeded before ctx expires
 	// here. Such a response proves that the request reached the member, whatever the connection state is.
@@ -52,7 +52,7 @@ func continuesInBackground(ctx context.Context, c *clientv3.Client, err error) b
 func (e *EtcdClient) Compact(ctx context.Context, endpoints []string, revision int64) error {
 	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.Compact(ctx, revision, clientv3.WithCompactPhysical())
-		if continuesInBackground(ctx, c, err) || errors.Is(err, rpctypes.ErrCompacted) {
+		if timedOutAfterReachingMember(ctx, c, err) || errors.Is(err, rpctypes.ErrCompacted) {
 			return nil
 		}
 		return err
@@ -70,7 +70,7 @@ func (e *EtcdClient) Defragment(ctx context.Context, endpoint string) error {
 		_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Defragment(ctx, &pb.DefragmentRequest{})
 		err = clientv3.ContextError(ctx, err)
 		switch {
-		case continuesInBackground(ctx, c, err):
+		case timedOutAfterReachingMember(ctx, c, err):
 			return nil
 		case grpcstatus.Code(err) == codes.ResourceExhausted: // MetaStore returns this code for a full volume; etcd never returns it for Defragment
 			return fmt.Errorf("%w: %s", ErrVolumeFull, grpcstatus.Convert(err).Message())

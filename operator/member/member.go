@@ -18,14 +18,14 @@ import (
 	"strings"
 )
 
-// ErrNotFound is returned by PromoteLearner, RemoveMember and MoveLeader if the cluster has no member with
+// ErrMemberNotFound is returned by PromoteLearner, RemoveMember and MoveLeader if the cluster has no member with
 // that ID. The caller of RemoveMember may treat it as success.
-var ErrNotFound = errors.New("member not found")
+var ErrMemberNotFound = errors.New("member not found")
 
-// ErrNotReadyForChange means that the cluster rejected a change for a transient reason: a learner has not
+// ErrTemporarilyRejected means that the cluster rejected a change for a transient reason: a learner has not
 // caught up, a voter has only just connected, or the leader is changing. Nothing was changed, and the caller
 // should retry.
-var ErrNotReadyForChange = errors.New("not ready")
+var ErrTemporarilyRejected = errors.New("not ready")
 
 // ErrVolumeFull is returned by Defragment if the member's volume has too little free space.
 var ErrVolumeFull = errors.New("the volume is too full")
@@ -61,9 +61,9 @@ type Status struct {
 	// LastLogTerm and LastLogIndex identify the last entry of the member's Raft log. They are 0 if the server does
 	// not report them.
 	LastLogTerm, LastLogIndex uint64
-	// LogEndByGroup holds the last log entry of each additional Raft group, by group ID. It is nil if the server
+	// LastLogEntryByGroup holds the last log entry of each additional Raft group, by group ID. It is nil if the server
 	// does not report them.
-	LogEndByGroup map[int]LogEnd
+	LastLogEntryByGroup map[int]RaftLogPosition
 	// EffectiveTuningJSON holds the memory and RocksDB settings that the member is running with, as JSON in
 	// the format of v1alpha1.EffectiveTuning (goMemLimitBytes and rocksdb). It is empty if the server does
 	// not report them.
@@ -88,8 +88,8 @@ type Status struct {
 	Errors []string
 }
 
-// LogEnd identifies the last entry of a Raft log.
-type LogEnd struct{ Term, Index uint64 }
+// RaftLogPosition identifies the last entry of a Raft log.
+type RaftLogPosition struct{ Term, Index uint64 }
 
 // The types of alarms, as etcd names them.
 const (
@@ -180,7 +180,7 @@ type Client interface {
 	AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error)
 	// UpdatePeerURL changes the peer URL of a member.
 	UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error
-	// PromoteLearner promotes a learner to a voter. It returns ErrNotReadyForChange while the learner is lagging.
+	// PromoteLearner promotes a learner to a voter. It returns ErrTemporarilyRejected while the learner is lagging.
 	PromoteLearner(ctx context.Context, endpoints []string, id ID) error
 	// RemoveMember permanently removes a member from the cluster.
 	RemoveMember(ctx context.Context, endpoints []string, id ID) error

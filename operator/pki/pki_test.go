@@ -105,7 +105,7 @@ func TestBadPairsAreExplained(t *testing.T) {
 
 // rotationSteps calls NextRotationStep until nothing changes, with slightly more than SecretPropagationDelay
 // between calls. It returns a description of the members' certificates after each step.
-func rotationSteps(t *testing.T, p PublishedKeyPair, source KeyPair, at time.Time, names map[string]string) []string {
+func rotationSteps(t *testing.T, p DeployedKeyPair, source KeyPair, at time.Time, names map[string]string) []string {
 	t.Helper()
 	var out []string
 	for range 10 {
@@ -124,7 +124,7 @@ func rotationSteps(t *testing.T, p PublishedKeyPair, source KeyPair, at time.Tim
 	return nil
 }
 
-func describe(p PublishedKeyPair, names map[string]string) string {
+func describe(p DeployedKeyPair, names map[string]string) string {
 	var trusts []string
 	for _, text := range strings.SplitAfter(string(p.CABundle), "-----END CERTIFICATE-----\n") {
 		if text != "" {
@@ -143,16 +143,16 @@ func TestCARotationTakesThreeSteps(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		from   PublishedKeyPair
+		from   DeployedKeyPair
 		source KeyPair
 		want   []string
 	}{
-		{"at first", PublishedKeyPair{}, first, []string{"trusts a, shows a1"}},
-		{"no change", PublishedKeyPair{KeyPair: first}, first, nil},
-		{"renewal", PublishedKeyPair{KeyPair: first, ChangedAt: now}, renewed, []string{"trusts a, shows a2"}},
-		{"another authority", PublishedKeyPair{KeyPair: first}, second, []string{"trusts a+b, shows a1", "trusts a+b, shows b1", "trusts b, shows b1"}},
+		{"at first", DeployedKeyPair{}, first, []string{"trusts a, shows a1"}},
+		{"no change", DeployedKeyPair{KeyPair: first}, first, nil},
+		{"renewal", DeployedKeyPair{KeyPair: first, ChangedAt: now}, renewed, []string{"trusts a, shows a2"}},
+		{"another authority", DeployedKeyPair{KeyPair: first}, second, []string{"trusts a+b, shows a1", "trusts a+b, shows b1", "trusts b, shows b1"}},
 		{
-			"and back in the midst of it", PublishedKeyPair{KeyPair: KeyPair{CABundle: MergeBundles(a.Cert, b.Cert), Cert: first.Cert, Key: first.Key}}, first,
+			"and back in the midst of it", DeployedKeyPair{KeyPair: KeyPair{CABundle: MergeBundles(a.Cert, b.Cert), Cert: first.Cert, Key: first.Key}}, first,
 			[]string{"trusts a, shows a1"},
 		},
 	} {
@@ -164,7 +164,7 @@ func TestCARotationTakesThreeSteps(t *testing.T) {
 		})
 	}
 	// The rotation steps that could lock out a peer must wait for SecretPropagationDelay.
-	trusting, _ := NextRotationStep(PublishedKeyPair{KeyPair: first}, second, lifetimes, now)
+	trusting, _ := NextRotationStep(DeployedKeyPair{KeyPair: first}, second, lifetimes, now)
 	if _, changed := NextRotationStep(trusting, second, lifetimes, now.Add(59*time.Second)); changed {
 		t.Error("a certificate is shown that not all can trust yet")
 	}
@@ -215,7 +215,7 @@ func TestBundleToleratesMissingNewlines(t *testing.T) {
 	}
 	first, second := issue(t, a, both), issue(t, b, both)
 	first.CABundle = cut
-	next, changed := NextRotationStep(PublishedKeyPair{KeyPair: first}, second, lifetimes, now)
+	next, changed := NextRotationStep(DeployedKeyPair{KeyPair: first}, second, lifetimes, now)
 	if !changed || string(next.CABundle) != want {
 		t.Errorf("members are to trust:\n%s", next.CABundle)
 	}

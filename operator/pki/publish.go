@@ -9,8 +9,8 @@ import (
 	"k8s.io/client-go/util/cert"
 )
 
-// PublishedKeyPair is the certificate and CA bundle that the members currently have for one port.
-type PublishedKeyPair struct {
+// DeployedKeyPair is the certificate and CA bundle that the members currently have for one port.
+type DeployedKeyPair struct {
 	KeyPair
 	// ChangedAt is when the KeyPair was last written to the members' Secret.
 	ChangedAt time.Time
@@ -22,8 +22,8 @@ type PublishedKeyPair struct {
 // Members see a Secret update at different times, so a CA is rotated in three steps, SecretPropagationDelay
 // apart: all members trust both CAs, then all present the new certificate, then all drop the old CA. A new
 // certificate from a CA that is already trusted is used immediately.
-func NextRotationStep(p PublishedKeyPair, source KeyPair, l Lifetimes, now time.Time) (next PublishedKeyPair, changed bool) {
-	next = PublishedKeyPair{KeyPair: p.KeyPair, ChangedAt: now}
+func NextRotationStep(p DeployedKeyPair, source KeyPair, l Lifetimes, now time.Time) (next DeployedKeyPair, changed bool) {
+	next = DeployedKeyPair{KeyPair: p.KeyPair, ChangedAt: now}
 	missing, extra := subtractBundle(source.CABundle, p.CABundle), subtractBundle(p.CABundle, source.CABundle)
 	propagated := !now.Before(p.ChangedAt.Add(l.SecretPropagationDelay))
 	switch {

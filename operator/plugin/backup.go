@@ -100,7 +100,7 @@ func (s *cliSession) resolveBackupSettings(ctx context.Context, target backupTar
 	if err != nil {
 		return settings, err
 	}
-	complete := (&advice.Facts{Backups: backups}).CompleteBackups()
+	complete := (&advice.ObservedCluster{Backups: backups}).CompleteBackups()
 	active := slices.DeleteFunc(slices.Clone(schedules), func(s v1alpha1.MetaStoreBackupSchedule) bool { return s.Spec.Suspend })
 	if len(active) > 0 {
 		schedules = active

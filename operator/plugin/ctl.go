@@ -42,7 +42,7 @@ func (s *cliSession) newCtlCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		f := &advice.Facts{Cluster: c}
+		f := &advice.ObservedCluster{Cluster: c}
 		if f.MemberPods, err = s.listMemberPods(ctx, c); err != nil {
 			return err
 		}
@@ -67,9 +67,9 @@ func (s *cliSession) newCtlCommand() *cobra.Command {
 	return cmd
 }
 
-// captureMemberCommand runs a metastore subcommand in a member's container and returns its stdout. If member
+// execInMemberAndCaptureOutput runs a metastore subcommand in a member's container and returns its stdout. If member
 // is empty, a healthy member is chosen.
-func (s *cliSession) captureMemberCommand(ctx context.Context, f *advice.Facts, member, subcommand string, args ...string) ([]byte, error) {
+func (s *cliSession) execInMemberAndCaptureOutput(ctx context.Context, f *advice.ObservedCluster, member, subcommand string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberQueryTimeout)
 	defer cancel()
 	var out, stderr bytes.Buffer
@@ -86,7 +86,7 @@ func (s *cliSession) captureMemberCommand(ctx context.Context, f *advice.Facts, 
 // execInMemberAsRoot runs a metastore subcommand in a member's container, as the store's root user if
 // authentication is enabled. The root password is passed on stdin, because the API server logs the command's
 // arguments.
-func (s *cliSession) execInMemberAsRoot(ctx context.Context, f *advice.Facts, member string, streams kubeapi.IOStreams, subcommand string, args ...string) error {
+func (s *cliSession) execInMemberAsRoot(ctx context.Context, f *advice.ObservedCluster, member string, streams kubeapi.IOStreams, subcommand string, args ...string) error {
 	pod, err := s.chooseMemberPod(f, member)
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (s *cliSession) readRootPassword(ctx context.Context, c *v1alpha1.MetaStore
 }
 
 // chooseMemberPod returns the named pod, or the healthiest running pod if name is empty.
-func (s *cliSession) chooseMemberPod(f *advice.Facts, name string) (*corev1.Pod, error) {
+func (s *cliSession) chooseMemberPod(f *advice.ObservedCluster, name string) (*corev1.Pod, error) {
 	if name != "" {
 		if pod := findPodByName(f.MemberPods, name); pod != nil {
 			return pod, nil
@@ -157,7 +157,7 @@ func (s *cliSession) chooseMemberPod(f *advice.Facts, name string) (*corev1.Pod,
 
 // podUnhealthinessScore counts the reasons to avoid running a command in a pod, such as that it is unready or
 // terminating. Lower is better.
-func podUnhealthinessScore(f *advice.Facts, pod *corev1.Pod) (n int) {
+func podUnhealthinessScore(f *advice.ObservedCluster, pod *corev1.Pod) (n int) {
 	status := &f.Cluster.Status
 	isVoter := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {
 		return m.Name == pod.Name && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower)

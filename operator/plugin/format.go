@@ -47,7 +47,7 @@ func replaceControlChars(text string) string {
 	}, text)
 }
 
-func orEmptyCell(text string) string { return cmp.Or(text, emptyCell) }
+func cellOrDash(text string) string { return cmp.Or(text, emptyCell) }
 
 func formatSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 

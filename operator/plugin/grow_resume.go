@@ -115,7 +115,7 @@ func (s *cliSession) growKeyspace(ctx context.Context, cluster string, o *growFl
 			if k, err = kubeapi.Keyspaces.Get(ctx, s.kubeClient, s.namespace, o.keyspaceName); err != nil {
 				return nil, err
 			}
-			return conditionsIfCurrent(k.Status.Conditions, k.Generation), nil
+			return conditionsIfGenerationObserved(k.Status.Conditions, k.Generation), nil
 		},
 	})
 	if err != nil {

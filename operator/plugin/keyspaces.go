@@ -38,7 +38,7 @@ func (s *cliSession) newKeyspacesCommand() *cobra.Command {
 
 // observeKeyspaceAlarms asks a member for the current state of all keyspaces, including their alarms, and
 // stores it in f. It does nothing unless the cluster has keyspaces enabled and is available.
-func (s *cliSession) observeKeyspaceAlarms(ctx context.Context, f *advice.Facts) {
+func (s *cliSession) observeKeyspaceAlarms(ctx context.Context, f *advice.ObservedCluster) {
 	if f.Cluster.Spec.Keyspaces == nil || f.Condition(v1alpha1.ConditionAvailable).Status != metav1.ConditionTrue {
 		return
 	}
@@ -48,8 +48,8 @@ func (s *cliSession) observeKeyspaceAlarms(ctx context.Context, f *advice.Facts)
 	}
 }
 
-func (s *cliSession) fetchLiveKeyspaces(ctx context.Context, f *advice.Facts) (all []advice.LiveKeyspace, err error) {
-	out, err := s.captureMemberCommand(ctx, f, "", "keyspace", "list", "--json")
+func (s *cliSession) fetchLiveKeyspaces(ctx context.Context, f *advice.ObservedCluster) (all []advice.LiveKeyspace, err error) {
+	out, err := s.execInMemberAndCaptureOutput(ctx, f, "", "keyspace", "list", "--json")
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func buildKeyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.Live
 		}
 		i := slices.IndexFunc(live, func(k advice.LiveKeyspace) bool { return k.Name == o.Status.Keyspace })
 		if i < 0 {
-			t.addRow(object, orEmptyCell(o.Status.Keyspace), emptyCell, emptyCell, fmt.Sprint(o.Status.Revision), formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)
+			t.addRow(object, cellOrDash(o.Status.Keyspace), emptyCell, emptyCell, fmt.Sprint(o.Status.Revision), formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)
 			continue
 		}
 		add(object, live[i], state)

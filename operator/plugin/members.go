@@ -28,7 +28,7 @@ func (s *cliSession) newMembersCommand() *cobra.Command {
 
 // buildMemberTable returns a row for each member and for each pod that is not a member yet. It returns nil if
 // there are no rows.
-func buildMemberTable(f *advice.Facts, wide bool) textTable {
+func buildMemberTable(f *advice.ObservedCluster, wide bool) textTable {
 	members := slices.Clone(f.Cluster.Status.Members)
 	for _, pod := range f.MemberPods {
 		if !slices.ContainsFunc(members, func(m v1alpha1.MemberStatus) bool { return m.Name == pod.Name }) {
@@ -59,7 +59,7 @@ func buildMemberTable(f *advice.Facts, wide bool) textTable {
 		if pod != nil {
 			restarts = fmt.Sprint(advice.ServerContainerStatus(pod).RestartCount)
 		}
-		t.addRow(row([]string{orEmptyCell(m.Name), orEmptyCell(string(m.Role)), lag, used}, []string{orEmptyCell(m.ID), orEmptyCell(m.Version), orEmptyCell(m.Node), restarts}, describeMemberState(&m, pod))...)
+		t.addRow(row([]string{cellOrDash(m.Name), cellOrDash(string(m.Role)), lag, used}, []string{cellOrDash(m.ID), cellOrDash(m.Version), cellOrDash(m.Node), restarts}, describeMemberState(&m, pod))...)
 	}
 	return t
 }

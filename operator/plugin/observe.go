@@ -29,12 +29,12 @@ const (
 
 // observeCluster reads a cluster and its related objects. Only the MetaStoreCluster must be readable: the
 // user may lack other permissions, so other failures only print a warning.
-func (s *cliSession) observeCluster(ctx context.Context, name string) (*advice.Facts, error) {
+func (s *cliSession) observeCluster(ctx context.Context, name string) (*advice.ObservedCluster, error) {
 	c, err := s.findCluster(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	f := &advice.Facts{Cluster: c}
+	f := &advice.ObservedCluster{Cluster: c}
 	f.MemberPods, err = s.listMemberPods(ctx, c)
 	s.warnIfError(err)
 	f.MemberPVCs, err = kubeapi.PVCs.List(ctx, s.kubeClient, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
@@ -78,7 +78,7 @@ func (s *cliSession) listKeyspaces(ctx context.Context, c *v1alpha1.MetaStoreClu
 	}), err
 }
 
-func (s *cliSession) observeBackups(ctx context.Context, f *advice.Facts) (err error) {
+func (s *cliSession) observeBackups(ctx context.Context, f *advice.ObservedCluster) (err error) {
 	whole := backupTarget{clusterName: f.Cluster.Name}
 	if f.Backups, f.BackupSchedules, err = s.listBackups(ctx, whole); err != nil {
 		return err
@@ -142,8 +142,8 @@ func (s *cliSession) listOperatorDeployments(ctx context.Context) (deployments [
 
 // listMemberIDsWithoutPod returns the IDs of the members that have no pod and are therefore missing from the
 // cluster's status.
-func (s *cliSession) listMemberIDsWithoutPod(ctx context.Context, f *advice.Facts) (ids []string, err error) {
-	out, err := s.captureMemberCommand(ctx, f, "", "ctl", "member", "list", "--write-out=json")
+func (s *cliSession) listMemberIDsWithoutPod(ctx context.Context, f *advice.ObservedCluster) (ids []string, err error) {
+	out, err := s.execInMemberAndCaptureOutput(ctx, f, "", "ctl", "member", "list", "--write-out=json")
 	if err != nil {
 		return nil, err
 	}

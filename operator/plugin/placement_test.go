@@ -15,7 +15,7 @@ func TestSummaryWarnsOfAMajorityOnOneNode(t *testing.T) {
 		c := &v1alpha1.MetaStoreCluster{}
 		c.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionMembersSpread, Status: status, Message: "node a runs 2 of 3 members"}}
 		var out strings.Builder
-		if err := buildStatusSummaryTable(&advice.Facts{Cluster: c}).print(&out); err != nil {
+		if err := buildStatusSummaryTable(&advice.ObservedCluster{Cluster: c}).print(&out); err != nil {
 			t.Fatal(err)
 		}
 		if strings.Contains(out.String(), "AT RISK: node a runs 2 of 3 members") != want {

@@ -33,14 +33,14 @@ func (s *cliSession) newRecoverCommand() *cobra.Command {
 			return fmt.Errorf("the cluster has quorum, so there is nothing to recover; see: %s", status)
 		case available.Status != metav1.ConditionFalse:
 			return fmt.Errorf("the operator cannot determine whether the cluster has quorum; see: %s", status)
-		case f.Cluster.Status.LostQuorum != nil && f.BestSurvivingMember() == "":
+		case f.Cluster.Status.LostQuorum != nil && f.MostUpToDateSurvivingMember() == "":
 			return fmt.Errorf("the operator has found no surviving member to recover from; see: %s", status)
 		}
 		s.logf("The operator reports: %s.", f.Condition(v1alpha1.ConditionReady).Message)
 		if f.HasUnreachableMembers() {
 			s.logf("Unreachable members may have newer data. Bringing them back first reduces or avoids data loss.")
 		}
-		s.logf("Cluster %s will be recovered from %s. Writes that reached only the other members will be lost.", name, cmp.Or(f.BestSurvivingMember(), "the most up-to-date reachable member"))
+		s.logf("Cluster %s will be recovered from %s. Writes that reached only the other members will be lost.", name, cmp.Or(f.MostUpToDateSurvivingMember(), "the most up-to-date reachable member"))
 		if err := s.promptForConfirmation(ctx, yes, name); err != nil {
 			return err
 		}

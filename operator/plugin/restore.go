@@ -137,11 +137,11 @@ func (s *cliSession) restoreKeyspace(ctx context.Context, cluster string, o *res
 		return err
 	}
 	ready := advice.FindCondition(k.Status.Conditions, v1alpha1.ConditionReady)
-	if sourceTarget := from.backedUpTarget; sourceTarget != target && sourceTarget != hostCluster && !o.allowForeignCluster {
+	if sourceTarget := from.backupOrigin; sourceTarget != target && sourceTarget != hostCluster && !o.allowForeignCluster {
 		return fmt.Errorf("the source contains data of %s, not of %s; to use it anyway, add --allow-foreign-cluster", sourceTarget, target)
 	}
 	restores, err := kubeapi.Restores.List(ctx, s.kubeClient, s.namespace, "")
-	f := &advice.Facts{Restores: slices.DeleteFunc(restores, func(r v1alpha1.MetaStoreRestore) bool { return r.Spec.KeyspaceName != k.Name })}
+	f := &advice.ObservedCluster{Restores: slices.DeleteFunc(restores, func(r v1alpha1.MetaStoreRestore) bool { return r.Spec.KeyspaceName != k.Name })}
 	f.OperatorDeployments, f.IsOperatorListComplete = s.listOperatorDeployments(ctx)
 	if err := cmp.Or(err, s.checkCanRestore(f)); err != nil {
 		return err
@@ -175,7 +175,7 @@ func preRestoreBackupNotice(backedUp bool) string {
 
 // checkCanRestore rejects a restore that cannot start now. Such a restore would stay pending, and could start
 // later when nobody expects it.
-func (s *cliSession) checkCanRestore(f *advice.Facts) error {
+func (s *cliSession) checkCanRestore(f *advice.ObservedCluster) error {
 	switch r := f.RunningRestore(); {
 	case f.IsOperatorDown():
 		return errors.New("the operator is not running, so the restore would not start; start the operator first (see kubectl metastore status)")

@@ -18,7 +18,7 @@ type restoreSource struct {
 	recoveryPoint *v1alpha1.RestoreUntil
 	// description names the source in the confirmation prompt.
 	description    string
-	backedUpTarget backupTarget
+	backupOrigin   backupTarget
 	backupSettings v1alpha1.BackupSettings
 	// backup is nil if the source is a schedule's change archive.
 	backup *v1alpha1.MetaStoreBackup
@@ -50,12 +50,12 @@ func (s *cliSession) restoreSourceFromBackup(ctx context.Context, target backupT
 	if err != nil {
 		return nil, fmt.Errorf("%w; omit --backup to list the available sources", err)
 	}
-	if len((&advice.Facts{Backups: []v1alpha1.MetaStoreBackup{*b}}).CompleteBackups()) == 0 {
+	if len((&advice.ObservedCluster{Backups: []v1alpha1.MetaStoreBackup{*b}}).CompleteBackups()) == 0 {
 		return nil, fmt.Errorf("backup %s is incomplete or being deleted; omit --backup to list the available sources", name)
 	}
 	createdAt := b.Status.Manifest.CreatedAt.Time
 	return &restoreSource{
-		RestoreSource: v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}}, backedUpTarget: backupTargetFromSpec(&b.Spec), backupSettings: b.Spec.BackupSettings, backup: b,
+		RestoreSource: v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}}, backupOrigin: backupTargetFromSpec(&b.Spec), backupSettings: b.Spec.BackupSettings, backup: b,
 		description: fmt.Sprintf("backup %s of %s, taken at %s (%s)", name, backupTargetFromSpec(&b.Spec), createdAt.UTC().Format(time.RFC3339), formatRelativeTime(createdAt)),
 	}, checkRestoreSourceScope(target, &b.Spec, "backup "+name)
 }
@@ -69,7 +69,7 @@ func (s *cliSession) restoreSourceFromSchedule(ctx context.Context, target backu
 		return nil, fmt.Errorf("schedule %s has no change archive; select one of its backups with --backup", o.scheduleName)
 	}
 	template := &schedule.Spec.Template.Spec
-	from := &restoreSource{RestoreSource: v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: o.scheduleName}}, backedUpTarget: backupTargetFromSpec(template), backupSettings: template.BackupSettings}
+	from := &restoreSource{RestoreSource: v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: o.scheduleName}}, backupOrigin: backupTargetFromSpec(template), backupSettings: template.BackupSettings}
 	recoveryPoint := cmp.Or(o.untilTime, "the latest recovery point")
 	switch {
 	case o.untilRevision > 0:
@@ -96,7 +96,7 @@ func (s *cliSession) printRestoreSources(ctx context.Context, target backupTarge
 			t.addRow("--schedule="+schedule.Name, c.From.UTC().Format(time.RFC3339)+" to "+c.Until.UTC().Format(time.RFC3339), fmt.Sprint("up to ", c.Revision))
 		}
 	}
-	for _, b := range (&advice.Facts{Backups: backups}).CompleteBackups() {
+	for _, b := range (&advice.ObservedCluster{Backups: backups}).CompleteBackups() {
 		createdAt := b.Status.Manifest.CreatedAt.Time
 		t.addRow("--backup="+b.Name, fmt.Sprintf("%s (%s)", createdAt.UTC().Format(time.RFC3339), formatRelativeTime(createdAt)), fmt.Sprint(b.Status.Manifest.Revision))
 	}

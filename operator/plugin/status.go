@@ -29,7 +29,7 @@ func (s *cliSession) newStatusCommand() *cobra.Command {
 	})
 }
 
-func (s *cliSession) printStatus(out io.Writer, f *advice.Facts) error {
+func (s *cliSession) printStatus(out io.Writer, f *advice.ObservedCluster) error {
 	for i, t := range []textTable{buildStatusSummaryTable(f), buildMemberTable(f, false), s.buildFindingTable(advice.Diagnose(f))} {
 		if i > 0 && len(t) > 0 {
 			fmt.Fprintln(out) // ignore a write error, because printing the table below reports the same error
@@ -41,7 +41,7 @@ func (s *cliSession) printStatus(out io.Writer, f *advice.Facts) error {
 	return nil
 }
 
-func buildStatusSummaryTable(f *advice.Facts) (t textTable) {
+func buildStatusSummaryTable(f *advice.ObservedCluster) (t textTable) {
 	c := f.Cluster
 	t.addRow("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "unknown")))
 	t.addRow("State", describeClusterState(f))
@@ -70,7 +70,7 @@ func buildStatusSummaryTable(f *advice.Facts) (t textTable) {
 	return t
 }
 
-func describeClusterState(f *advice.Facts) string {
+func describeClusterState(f *advice.ObservedCluster) string {
 	ready := f.Condition(v1alpha1.ConditionReady)
 	switch available := f.Condition(v1alpha1.ConditionAvailable).Status; {
 	case ready.Status == "":
@@ -101,7 +101,7 @@ func describeDataSize(status *v1alpha1.MetaStoreClusterStatus) string {
 	return fmt.Sprintf("%s, revision %d", formatUsage(largest, quota), status.Revision)
 }
 
-func describeAlarms(f *advice.Facts) string {
+func describeAlarms(f *advice.ObservedCluster) string {
 	var all []string
 	for _, a := range f.Cluster.Status.Alarms {
 		all = append(all, fmt.Sprintf("%s on %s", a.Type, cmp.Or(a.Member, "member "+a.MemberID)))
@@ -152,7 +152,7 @@ func describeSchedule(s *v1alpha1.MetaStoreBackupSchedule) string {
 	return text
 }
 
-func describeKeyspaceReadiness(f *advice.Facts) string {
+func describeKeyspaceReadiness(f *advice.ObservedCluster) string {
 	ready := 0
 	for _, k := range f.Keyspaces {
 		if f.KeyspaceReadiness(&k).Status == metav1.ConditionTrue {

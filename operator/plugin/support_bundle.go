@@ -58,7 +58,7 @@ func (s *cliSession) newSupportBundleCommand() *cobra.Command {
 	return cmd
 }
 
-func (s *cliSession) fillSupportBundle(ctx context.Context, b *bundle.Bundle, f *advice.Facts) {
+func (s *cliSession) fillSupportBundle(ctx context.Context, b *bundle.Bundle, f *advice.ObservedCluster) {
 	s.observeKeyspaceAlarms(ctx, f)
 	var status bytes.Buffer
 	err := s.printStatus(&status, f)
@@ -71,15 +71,15 @@ func (s *cliSession) fillSupportBundle(ctx context.Context, b *bundle.Bundle, f 
 	if err != nil {
 		b.AddFile("operator", nil, err)
 	}
-	(&bundle.Collector{KubeClient: s.kubeClient, ClusterFacts: f, OperatorPods: operators, Bundle: b, LogProgress: s.logf}).Collect(ctx)
+	(&bundle.Collector{KubeClient: s.kubeClient, ObservedCluster: f, OperatorPods: operators, Bundle: b, LogProgress: s.logf}).Collect(ctx)
 
 	s.logf("Querying the members.")
 	for _, pod := range f.MemberPods {
-		output, err := s.captureMemberCommand(ctx, f, pod.Name, "ctl", "endpoint", "status", "--write-out=fields")
+		output, err := s.execInMemberAndCaptureOutput(ctx, f, pod.Name, "ctl", "endpoint", "status", "--write-out=fields")
 		b.AddFile("member/"+pod.Name+".txt", output, err)
 	}
 	for _, q := range supportBundleCommands {
-		output, err := s.captureMemberCommand(ctx, f, "", q.command[0], q.command[1:]...)
+		output, err := s.execInMemberAndCaptureOutput(ctx, f, "", q.command[0], q.command[1:]...)
 		b.AddFile("member/"+q.file, output, err)
 	}
 }

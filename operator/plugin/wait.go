@@ -19,9 +19,9 @@ const (
 	waitPollInterval = 500 * time.Millisecond
 	// progressRepeatInterval is how often an unchanged progress message is printed again.
 	progressRepeatInterval = 30 * time.Second
-	// stalledTimeout is how long an object may have the Stalled condition before the command stops waiting
+	// stalledConditionTimeout is how long an object may have the Stalled condition before the command stops waiting
 	// for it.
-	stalledTimeout = time.Minute
+	stalledConditionTimeout = time.Minute
 )
 
 // waitFlags holds the flags of the commands that wait for the operator.
@@ -81,7 +81,7 @@ func (s *cliSession) waitForCondition(ctx context.Context, w waitFlags, a waitTa
 		}
 		if stalled.Status != metav1.ConditionTrue {
 			lastUnstalledAt = time.Now()
-		} else if time.Since(lastUnstalledAt) > stalledTimeout {
+		} else if time.Since(lastUnstalledAt) > stalledConditionTimeout {
 			return fmt.Errorf("%s is stalled, and will continue once you fix this: %s; see: %s", a.displayName, stalled.Message, a.inspectCommand)
 		}
 		if message != lastMessage || time.Since(lastPrintedAt) > progressRepeatInterval {
@@ -95,9 +95,9 @@ func (s *cliSession) waitForCondition(ctx context.Context, w waitFlags, a waitTa
 	}
 }
 
-// conditionsIfCurrent returns the conditions if the operator has observed the given generation, and otherwise
+// conditionsIfGenerationObserved returns the conditions if the operator has observed the given generation, and otherwise
 // nil.
-func conditionsIfCurrent(all []metav1.Condition, generation int64) []metav1.Condition {
+func conditionsIfGenerationObserved(all []metav1.Condition, generation int64) []metav1.Condition {
 	if advice.FindCondition(all, v1alpha1.ConditionReady).ObservedGeneration < generation {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (s *cliSession) waitForCluster(ctx context.Context, w waitFlags, name strin
 			if err != nil {
 				return nil, err
 			}
-			return conditionsIfCurrent(c.Status.Conditions, c.Generation), nil
+			return conditionsIfGenerationObserved(c.Status.Conditions, c.Generation), nil
 		},
 	})
 	if err != nil {

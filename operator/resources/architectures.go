@@ -66,7 +66,7 @@ func (b Builder) WithArchitectures(architectures []string) Builder {
 // withArchitectureAffinity adds a required node affinity for the architectures. If the user already selects nodes
 // by architecture, the affinity is unchanged, because the user may run a different image.
 func withArchitectureAffinity(architectures []string, user v1alpha1.PodSpecOverlay, affinity *corev1.Affinity) *corev1.Affinity {
-	if len(architectures) == 0 || selectsArchitecture(user) {
+	if len(architectures) == 0 || hasArchitectureSelector(user) {
 		return affinity
 	}
 	out := &corev1.Affinity{}
@@ -94,8 +94,8 @@ func withArchitectureAffinity(architectures []string, user v1alpha1.PodSpecOverl
 	return out
 }
 
-// selectsArchitecture reports whether the user selects nodes by their architecture.
-func selectsArchitecture(user v1alpha1.PodSpecOverlay) bool {
+// hasArchitectureSelector reports whether the user selects nodes by their architecture.
+func hasArchitectureSelector(user v1alpha1.PodSpecOverlay) bool {
 	if _, ok := user.NodeSelector[corev1.LabelArchStable]; ok {
 		return true
 	}

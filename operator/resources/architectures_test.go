@@ -77,7 +77,7 @@ func TestPodsRequireSupportedArchitectures(t *testing.T) {
 			jobs := RestoreJobBuilder{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
 			for purpose, got := range map[string]*corev1.Affinity{
 				"the members":   b.StatefulSet(1).Spec.Template.Spec.Affinity,
-				"the first Job": jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}).Spec.Template.Spec.Affinity,
+				"the first Job": jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreVolumeOptions{}).Spec.Template.Spec.Affinity,
 			} {
 				if keys := requiredKeys(got); !slices.EqualFunc(keys, c.want, slices.Equal[[]string]) {
 					t.Errorf("%s: nodes need %v, want %v", purpose, keys, c.want)

@@ -22,12 +22,12 @@ func (a ArchiverBuilder) WritesSameArchiveAs(live *appsv1.Deployment) bool {
 	if was := live.Annotations[annotationRecipientsHash]; was != "" && a.AgeRecipientsHash != "" && was != a.AgeRecipientsHash {
 		return false
 	}
-	return slices.Equal(archiveOutputSettings(&a.Deployment().Spec.Template), archiveOutputSettings(&live.Spec.Template))
+	return slices.Equal(archiveDefiningSettings(&a.Deployment().Spec.Template), archiveDefiningSettings(&live.Spec.Template))
 }
 
-// archiveOutputSettings returns the settings of an archiver's pod that determine the archive's source,
+// archiveDefiningSettings returns the settings of an archiver's pod that determine the archive's source,
 // destination, encryption and retention.
-func archiveOutputSettings(pod *corev1.PodTemplateSpec) []string {
+func archiveDefiningSettings(pod *corev1.PodTemplateSpec) []string {
 	out := []string{"source=" + pod.Labels[labelInstance], "archive=" + pod.Annotations[AnnotationArchiveURL]}
 	for _, v := range pod.Spec.Volumes {
 		if v.Name == ageKeysVolumeName && v.Secret != nil {

@@ -86,8 +86,8 @@ func TestPodsThatShareAPVCShareANode(t *testing.T) {
 	a := archiverOf(one(), toVolume(), OperatorAssignsUIDs)
 	archiver := a.Deployment().Spec.Template
 	jobs := RestoreJobBuilder{Builder: builder(t, full()), Restore: &v1alpha1.MetaStoreRestore{}}
-	before := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreOptions{}).Spec.Template.DeepCopy()
-	job := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreOptions{}).Spec.Template
+	before := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreVolumeOptions{}).Spec.Template.DeepCopy()
+	job := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreVolumeOptions{}).Spec.Template
 	ColocateByPVC(&job, MountedDestinationPVC(&job.Spec))
 	for _, pod := range []corev1.PodTemplateSpec{archiver, job} {
 		terms := pod.Spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution
@@ -96,7 +96,7 @@ func TestPodsThatShareAPVCShareANode(t *testing.T) {
 			t.Errorf("a pod wants to be near %s, but the pods have %v and %v", wanted, archiver.Labels, job.Labels)
 		}
 	}
-	if after := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreOptions{}).Spec.Template; !reflect.DeepEqual(*before, after) {
+	if after := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreVolumeOptions{}).Spec.Template; !reflect.DeepEqual(*before, after) {
 		t.Error("the affinity of the cluster was changed")
 	}
 	a.DestinationPVC.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
@@ -117,7 +117,7 @@ func TestRestoreJobsPassTheRecoveryTarget(t *testing.T) {
 	} {
 		from := RestoreSource{Destination: toBucket(), RecoveryTarget: &c.until}
 		for _, pod := range []corev1.PodSpec{
-			jobs.VerifySourceJob("verify", from).Spec.Template.Spec, jobs.RestoreVolumeJob("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
+			jobs.VerifySourceJob("verify", from).Spec.Template.Spec, jobs.RestoreVolumeJob("fill", from, RestoreVolumeOptions{}).Spec.Template.Spec, jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
 		} {
 			if args := pod.Containers[0].Args; slices.ContainsFunc(c.want, func(arg string) bool { return !slices.Contains(args, arg) }) {
 				t.Errorf("got %v, want %v among them", args, c.want)

@@ -202,7 +202,7 @@ func BackupImage(cluster *v1alpha1.MetaStoreCluster, serverImage string) string 
 func newBackupJobBuilder(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string) JobBuilder {
 	yes := true
 	j := JobBuilder{
-		Namespace: b.Namespace, InstanceName: backupInstanceLabel(b.Namespace, &b.Spec), ComponentLabel: ComponentBackup, Image: image, UIDPolicy: uidPolicy, NodeArchitectures: architectures,
+		Namespace: b.Namespace, InstanceLabel: backupInstanceLabel(b.Namespace, &b.Spec), ComponentLabel: ComponentBackup, Image: image, UIDPolicy: uidPolicy, NodeArchitectures: architectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreBackup,
 			Name: b.Name, UID: b.UID, Controller: &yes, BlockOwnerDeletion: &yes,

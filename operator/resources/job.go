@@ -40,11 +40,11 @@ type JobBuilder struct {
 	Name, Namespace string
 	// InstanceLabel is the name of the cluster or keyspace that the Job belongs to. ComponentLabel is the
 	// value of the Job's app.kubernetes.io/component label.
-	InstanceName, ComponentLabel string
-	Owner                        metav1.OwnerReference
-	Image                        string
-	PullPolicy                   corev1.PullPolicy
-	UIDPolicy                    UIDPolicy
+	InstanceLabel, ComponentLabel string
+	Owner                         metav1.OwnerReference
+	Image                         string
+	PullPolicy                    corev1.PullPolicy
+	UIDPolicy                     UIDPolicy
 	// PodOverlay is the cluster's spec.podTemplate, which also applies to the Job's pod, or nil.
 	PodOverlay *v1alpha1.PodTemplateOverlay
 	// NodeArchitectures are the node architectures that the pod may run on. An empty list allows any.
@@ -73,7 +73,7 @@ func JobName(owner, purpose string) string {
 // Build returns the Job. An evicted pod does not count as a failure, and a replacement pod starts only after
 // the previous one has terminated.
 func (j JobBuilder) Build() *batchv1.Job {
-	labels := CommonLabels(j.InstanceName)
+	labels := CommonLabels(j.InstanceLabel)
 	labels[labelComponent] = j.ComponentLabel
 	replacement := batchv1.Failed
 	return &batchv1.Job{

@@ -51,7 +51,7 @@ func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	service := name + "." + c.Namespace
 	out := []string{service + ".svc", service + ".svc." + domain, service, name} // all forms of the Service name that a pod can resolve through its DNS search path
 	for _, extraDomain := range c.Spec.Keyspaces.Domains {
-		if !slices.Contains(out, extraDomain) && !domainContainsMemberNames(c, extraDomain, domain) {
+		if !slices.Contains(out, extraDomain) && !domainContainsMemberDNSNames(c, extraDomain, domain) {
 			out = append(out, extraDomain)
 		}
 	}
@@ -65,15 +65,15 @@ func UnusableKeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) (out [
 		return nil
 	}
 	for _, extraDomain := range c.Spec.Keyspaces.Domains {
-		if domainContainsMemberNames(c, extraDomain, domain) {
+		if domainContainsMemberDNSNames(c, extraDomain, domain) {
 			out = append(out, extraDomain)
 		}
 	}
 	return out
 }
 
-// domainContainsMemberNames reports whether any DNS name of the cluster or its members is inside extraDomain.
-func domainContainsMemberNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain string) bool {
+// domainContainsMemberDNSNames reports whether any DNS name of the cluster or its members is inside extraDomain.
+func domainContainsMemberDNSNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain string) bool {
 	return slices.ContainsFunc(memberDNSNames(c, RoleClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+extraDomain) })
 }
 

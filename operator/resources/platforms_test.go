@@ -30,7 +30,7 @@ func allPodSpecs(t *testing.T, c *v1alpha1.MetaStoreCluster, uidPolicy UIDPolicy
 		out["delete in "+place] = NewBackupDeletionJob(backup, c, "image", uidPolicy, nil, false).Spec.Template.Spec
 		out["archiver to "+place] = archiverOf(c, to, uidPolicy).Deployment().Spec.Template.Spec
 		out["verify in "+place] = jobs.VerifySourceJob("verify", from).Spec.Template.Spec
-		out["fill from "+place] = jobs.RestoreVolumeJob("fill", from, RestoreOptions{}).Spec.Template.Spec
+		out["fill from "+place] = jobs.RestoreVolumeJob("fill", from, RestoreVolumeOptions{}).Spec.Template.Spec
 	}
 	out["undo"] = jobs.UndoRestoreJob("undo").Spec.Template.Spec
 	out["finish"] = jobs.FinishRestoreJob("finish", seed).Spec.Template.Spec
@@ -154,7 +154,7 @@ func TestBucketAccessWithIAMRole(t *testing.T) {
 	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, j := range []*batchv1.Job{
 		NewBackupJob(backup, c, "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60), NewBackupDeletionJob(backup, c, "image", OperatorAssignsUIDs, nil, false),
-		jobs.VerifySourceJob("verify", RestoreSource{Destination: to}), jobs.RestoreVolumeJob("fill", RestoreSource{Destination: to}, RestoreOptions{}),
+		jobs.VerifySourceJob("verify", RestoreSource{Destination: to}), jobs.RestoreVolumeJob("fill", RestoreSource{Destination: to}, RestoreVolumeOptions{}),
 	} {
 		pod := j.Spec.Template.Spec
 		if pod.ServiceAccountName != "backups" {

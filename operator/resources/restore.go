@@ -21,8 +21,8 @@ const (
 	// restoreJobBackoffLimit is how many times a failed restore Job is retried.
 	restoreJobBackoffLimit = int32(1)
 
-	// seedMemberOrdinal is the ordinal of the first member, to whose volume a backup is restored.
-	seedMemberOrdinal = 0
+	// firstMemberOrdinal is the ordinal of the first member, to whose volume a backup is restored.
+	firstMemberOrdinal = 0
 )
 
 // RestoreSource is the backup that a restore reads.
@@ -45,8 +45,8 @@ type RestoreSource struct {
 	RecoveryTarget *v1alpha1.RestoreUntil
 }
 
-// RestoreOptions configures how the first member's data directory is created from a source.
-type RestoreOptions struct {
+// RestoreVolumeOptions configures how the first member's data directory is created from a source.
+type RestoreVolumeOptions struct {
 	// ClusterToken is the restored cluster's --initial-cluster-token.
 	ClusterToken string
 	// UsesPeerTLS is true if the member's peer URL uses TLS.
@@ -93,9 +93,9 @@ func (b RestoreJobBuilder) VerifySourceJob(name string, s RestoreSource) *batchv
 // RestoreVolumeJob builds the Job that creates the first member's data directory from the backup, and keeps
 // the previous directory next to it. A new volume may be provisioned in the zone or on the node of the first
 // pod that uses it, so the Job's pod must be scheduled where the first member can run.
-func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f RestoreOptions) *batchv1.Job {
-	seed := PodName(b.cluster.Name, seedMemberOrdinal)
-	peer := PeerURL(b.cluster, seedMemberOrdinal, f.UsesPeerTLS)
+func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f RestoreVolumeOptions) *batchv1.Job {
+	seed := PodName(b.cluster.Name, firstMemberOrdinal)
+	peer := PeerURL(b.cluster, firstMemberOrdinal, f.UsesPeerTLS)
 	args := []string{
 		"--name=" + seed, "--initial-cluster=" + seed + "=" + peer, "--initial-advertise-peer-urls=" + peer,
 		"--initial-cluster-token=" + f.ClusterToken, "--storage-engine=" + strings.ToLower(string(b.cluster.Spec.Engine)),
@@ -111,7 +111,7 @@ func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f Rest
 		level := max(b.cluster.Status.FeatureLevel, 1)
 		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
 	}
-	job := b.buildJob(name, []string{"restore", s.escapedPathArg()}, s.podFragment().Merge(b.seedVolumeFragment(), parts))
+	job := b.buildJob(name, []string{"restore", s.escapedPathArg()}, s.podFragment().Merge(b.firstMemberVolumeFragment(), parts))
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
 		affinity := affinityForJob(t.Spec.Affinity, SelectorLabels(b.cluster.Name), job.Spec.Template.Labels)
 		job.Spec.Template.Spec.Affinity = withArchitectureAffinity(b.nodeArchitectures, *t.Spec, affinity)
@@ -140,20 +140,20 @@ func affinityForJob(user *corev1.Affinity, member, other labels.Set) *corev1.Aff
 // UndoRestoreJob builds the Job that moves the pre-restore data directory back into place. The Job can use a
 // member's full resource requests, because all members are stopped while it runs.
 func (b RestoreJobBuilder) UndoRestoreJob(name string) *batchv1.Job {
-	return b.buildJob(name, []string{"undo"}, b.seedVolumeFragment())
+	return b.buildJob(name, []string{"undo"}, b.firstMemberVolumeFragment())
 }
 
 // FinishRestoreJob builds the Job that deletes the pre-restore data directory while the first member is
 // running. Its pod runs on the member's node, because other nodes may be unable to mount the volume. seed is
 // the security context of the first member's pod.
-func (b RestoreJobBuilder) FinishRestoreJob(name string, seed *corev1.PodSecurityContext) *batchv1.Job {
-	job := b.withReducedRequests(b.buildJob(name, []string{"finish"}, b.seedVolumeFragment()))
-	matchVolumeSecurityContext(job.Spec.Template.Spec.SecurityContext, seed)
+func (b RestoreJobBuilder) FinishRestoreJob(name string, memberSecurityContext *corev1.PodSecurityContext) *batchv1.Job {
+	job := b.withReducedRequests(b.buildJob(name, []string{"finish"}, b.firstMemberVolumeFragment()))
+	matchVolumeSecurityContext(job.Spec.Template.Spec.SecurityContext, memberSecurityContext)
 	job.Spec.Template.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{{
 			TopologyKey: corev1.LabelHostname,
 			LabelSelector: &metav1.LabelSelector{MatchLabels: mergeMaps(SelectorLabels(b.cluster.Name), map[string]string{
-				"statefulset.kubernetes.io/pod-name": PodName(b.cluster.Name, seedMemberOrdinal),
+				"statefulset.kubernetes.io/pod-name": PodName(b.cluster.Name, firstMemberOrdinal),
 			})},
 		}},
 	}}
@@ -175,12 +175,12 @@ func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedSELinuxLabel(), &recursive
 }
 
-// SeedMemberPVC builds the first member's PVC for a restore, as the StatefulSet controller would create it.
+// FirstMemberPVC builds the first member's PVC for a restore, as the StatefulSet controller would create it.
 // The PVC gets the given annotations and no cluster token annotation, because the restore assigns a new
 // token.
-func (b Builder) SeedMemberPVC(annotations map[string]string) *corev1.PersistentVolumeClaim {
+func (b Builder) FirstMemberPVC(annotations map[string]string) *corev1.PersistentVolumeClaim {
 	pvc := b.pvcTemplate()
-	pvc.Name, pvc.Namespace = PVCName(b.cluster.Name, seedMemberOrdinal), b.cluster.Namespace
+	pvc.Name, pvc.Namespace = PVCName(b.cluster.Name, firstMemberOrdinal), b.cluster.Namespace
 	pvc.Annotations = mergeMaps(MissingArgoCDAnnotations(nil), annotations)
 	return &pvc
 }
@@ -221,12 +221,12 @@ func recoveryTargetArgs(u *v1alpha1.RestoreUntil) (args []string) {
 	return args
 }
 
-// seedVolumeFragment returns the settings that mount the first member's volume in a Job.
-func (b RestoreJobBuilder) seedVolumeFragment() PodFragment {
+// firstMemberVolumeFragment returns the settings that mount the first member's volume in a Job.
+func (b RestoreJobBuilder) firstMemberVolumeFragment() PodFragment {
 	return PodFragment{
 		Args: dataDirArgs(b.Restore),
 		Volumes: []corev1.Volume{{Name: DataVolumeName, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: PVCName(b.cluster.Name, seedMemberOrdinal)},
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: PVCName(b.cluster.Name, firstMemberOrdinal)},
 		}}},
 		VolumeMounts: []corev1.VolumeMount{{Name: DataVolumeName, MountPath: dataVolumeMountPath}},
 	}
@@ -235,7 +235,7 @@ func (b RestoreJobBuilder) seedVolumeFragment() PodFragment {
 func (b RestoreJobBuilder) buildJob(name string, command []string, parts PodFragment) *batchv1.Job {
 	yes := true
 	return JobBuilder{
-		Name: name, Namespace: b.Restore.Namespace, InstanceName: b.cluster.Name, ComponentLabel: ComponentRestore,
+		Name: name, Namespace: b.Restore.Namespace, InstanceLabel: b.cluster.Name, ComponentLabel: ComponentRestore,
 		Image: b.memberImage, PullPolicy: b.cluster.Spec.ImagePullPolicy, PodOverlay: b.cluster.Spec.PodTemplate, UIDPolicy: b.uidPolicy, NodeArchitectures: b.nodeArchitectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreRestore,

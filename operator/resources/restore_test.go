@@ -23,10 +23,10 @@ func TestGoldenRestore(t *testing.T) {
 	file := RestoreSource{Destination: toVolume(), Path: "store/daily/snapshot.db", IsEtcdSnapshot: true}
 	full, one := jobs(full()), jobs(one())
 	golden(t, "restore.yaml",
-		full.VerifySourceJob("back-verify", artifact), full.RestoreVolumeJob("back-fill", artifact, RestoreOptions{ClusterToken: "a-b", UsesPeerTLS: true, RevisionBump: 1000}),
-		one.VerifySourceJob("back-verify", file), one.RestoreVolumeJob("back-fill", file, RestoreOptions{ClusterToken: "a-b"}),
+		full.VerifySourceJob("back-verify", artifact), full.RestoreVolumeJob("back-fill", artifact, RestoreVolumeOptions{ClusterToken: "a-b", UsesPeerTLS: true, RevisionBump: 1000}),
+		one.VerifySourceJob("back-verify", file), one.RestoreVolumeJob("back-fill", file, RestoreVolumeOptions{ClusterToken: "a-b"}),
 		one.UndoRestoreJob("back-undo"), one.FinishRestoreJob("back-finish", nil),
-		one.SeedMemberPVC(map[string]string{"mark": "m"}))
+		one.FirstMemberPVC(map[string]string{"mark": "m"}))
 }
 
 // Jobs that run while the first member is up must request few resources, because its node may have no spare
@@ -47,7 +47,7 @@ func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 			t.Errorf("%s has the limits %+v", job.Name, got.Limits)
 		}
 	}
-	large := []*batchv1.Job{jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}), jobs.UndoRestoreJob("undo")}
+	large := []*batchv1.Job{jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreVolumeOptions{}), jobs.UndoRestoreJob("undo")}
 	jobs.UseMemberResourceRequests = true // as after a LimitRange has rejected smaller requests
 	for _, job := range append(large, jobs.VerifySourceJob("verify", RestoreSource{}), jobs.FinishRestoreJob("finish", nil)) {
 		if got := job.Spec.Template.Spec.Containers[0].Resources; len(got.Requests) != 2 || len(got.Limits) != 2 {
@@ -82,7 +82,7 @@ func TestRestoredVolumeIsProvisionedWhereTheFirstMemberCanRun(t *testing.T) {
 		}},
 	}}}
 	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
-	got := jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}).Spec.Template.Spec.Affinity
+	got := jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreVolumeOptions{}).Spec.Template.Spec.Affinity
 	if got == nil || got.NodeAffinity == nil || got.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		t.Fatalf("the Job may run anywhere: %+v", got)
 	}
@@ -96,7 +96,7 @@ func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
 	jobs := RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
 	from := RestoreSource{Destination: toBucket(), Path: "14:03-$(HOME).db", IsEtcdSnapshot: true}
 	for _, pod := range []corev1.PodSpec{
-		jobs.VerifySourceJob("verify", from).Spec.Template.Spec, jobs.RestoreVolumeJob("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
+		jobs.VerifySourceJob("verify", from).Spec.Template.Spec, jobs.RestoreVolumeJob("fill", from, RestoreVolumeOptions{}).Spec.Template.Spec, jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
 	} {
 		if args := pod.Containers[0].Args; args[2] != "14:03-$$(HOME).db" {
 			t.Errorf("got %q", args)
@@ -119,7 +119,7 @@ func TestRestoreKeepsFeatureLevel(t *testing.T) {
 		c.Status.FeatureLevel = tc.reported
 		jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: tc.mode}}}
 		got := ""
-		for _, v := range jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}).Spec.Template.Spec.Containers[0].Env {
+		for _, v := range jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreVolumeOptions{}).Spec.Template.Spec.Containers[0].Env {
 			if v.Name == "METASTORE_MAX_FEATURE_LEVEL" {
 				got = v.Value
 			}

@@ -33,11 +33,11 @@ func (m *Manifest) commitMarkerName() string {
 //
 // The commit markers are read by name, because some object stores return stale listings. The manifest is read
 // last, because a process writes its manifest before it deletes its commit marker.
-func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []string, own fileOwnership) error {
+func (t *backupWriter) deleteFilesOfEarlierAttempts(ctx context.Context, before []string, own backupFileInventory) error {
 	if len(before) == 0 || !own.hasManifestOrMarker {
 		return nil
 	}
-	if err := own.confirmReservedObjects(ctx, t.dest, t.opts.BackupName, before); err != nil {
+	if err := own.verifyOwnershipOfReservedFiles(ctx, t.dest, t.opts.BackupName, before); err != nil {
 		return err
 	}
 	keepAttempt := map[string]bool{t.manifest.AttemptID: true}
@@ -80,7 +80,7 @@ func (t *backupWriter) deleteIncompleteBackup(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), failedBackupCleanupTimeout)
 	defer cancel()
-	if content, err := t.readNameLock(ctx); err != nil || content != "" && !t.holdsNameLock(content) {
+	if content, err := t.readNameLock(ctx); err != nil || content != "" && !t.isOwnNameLockContent(content) {
 		return err
 	}
 	if t.uploadStarted {
@@ -103,7 +103,7 @@ func (t *backupWriter) deleteOwnObjects(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	own := fileOwnership{confirmedObjectNames: t.publishedObjectNames}
+	own := backupFileInventory{verifiedOwnedFiles: t.publishedObjectNames}
 	own.addNamesFromMarkerFile(t.nameLockContent)
 	return deleteMatchingObjects(ctx, t.dest, t.opts.BackupName, files, func(file string) bool {
 		attempt, ok := own.attemptIDForFile(file)

@@ -67,7 +67,7 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 		wantReason(t, "a process that stores no object", err, failure.AccessDenied)
 
 		m := take(t, endpoint, "b", dest, nil)
-		if m.FormatVersion != formatWithAttemptID || m.snapshotObject().name == first.manifest.snapshotObject().name {
+		if m.FormatVersion != manifestFormatWithAttemptID || m.snapshotObject().name == first.manifest.snapshotObject().name {
 			t.Errorf("the second process stores %s in format %d", m.snapshotObject().name, m.FormatVersion)
 		}
 		for name, b := range late.puts {

@@ -37,7 +37,7 @@ func decompressSnapshotFile(ctx context.Context, file string, tempDir func() (st
 		return "", failure.WrapLocalIOError("create file", err)
 	}
 	target := &errRecordingWriter{w: f}
-	_, err = io.CopyBuffer(target, destination.NewErrRecordingReader(ctx, source), make([]byte, codec.CopyBufferBytes))
+	_, err = io.CopyBuffer(target, destination.NewErrorCapturingReader(ctx, source), make([]byte, codec.CopyBufferBytes))
 	if err = failure.WrapSnapshotFileError(err); target.writeErr != nil {
 		err = target.writeErr
 	}

@@ -63,7 +63,7 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 	if err := s.CheckAccess(ctx, true); err != nil {
 		return err
 	}
-	own, locks, err := beginDeletion(ctx, s, name, clusterID)
+	own, locks, err := prepareBackupDeletion(ctx, s, name, clusterID)
 	if err != nil || !own.hasManifestOrMarker {
 		return err
 	}
@@ -71,7 +71,7 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 	if err != nil {
 		return err
 	}
-	if err := own.confirmReservedObjects(ctx, s, name, files); err != nil {
+	if err := own.verifyOwnershipOfReservedFiles(ctx, s, name, files); err != nil {
 		return err
 	}
 	if err := deleteMatchingObjects(ctx, s, name, files, own.ownsFile); err != nil {
@@ -91,7 +91,7 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 // For a complete backup, it also replaces the manifest with a lock file that lists the same objects. The
 // backup then disappears from listings, but an interrupted deletion can still be retried. If the lock file
 // cannot be written, the manifest is kept.
-func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own fileOwnership, locks []string, err error) {
+func prepareBackupDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own backupFileInventory, locks []string, err error) {
 	m, manifestErr := readManifest(ctx, s, name, clusterID)
 	switch reason := failure.ReasonOf(manifestErr); {
 	case reason == failure.Corrupt || reason == failure.NewerFormat:
@@ -106,7 +106,7 @@ func beginDeletion(ctx context.Context, s destination.Store, name, clusterID str
 	if err != nil {
 		return own, nil, err
 	}
-	own, locks, err = readFileOwnership(ctx, s, name, files)
+	own, locks, err = readBackupFileInventory(ctx, s, name, files)
 	switch {
 	case err != nil, manifestErr != nil && clusterID == "":
 		return own, locks, err
@@ -116,8 +116,8 @@ func beginDeletion(ctx context.Context, s destination.Store, name, clusterID str
 		return own, locks, checkNameLockOwner(locks, clusterID)
 	}
 	for _, o := range m.dataObjects() {
-		own.reserveNames(o.name, formatNameSizeLine(o.name, o.storedBytes))
-		own.confirmedObjectNames = append(own.confirmedObjectNames, path.Base(o.name))
+		own.reserveFileNames(o.name, formatNameSizeLine(o.name, o.storedBytes))
+		own.verifiedOwnedFiles = append(own.verifiedOwnedFiles, path.Base(o.name))
 	}
 	lockFileName := nameLockFilePrefix + m.ClusterID
 	content := own.buildMarkerContent("deleted", rand.Text()) // the random ID lets a concurrent backup process detect that the lock file has changed

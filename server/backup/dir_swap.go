@@ -37,8 +37,8 @@ type dataDirSwap struct {
 	// workDir is the restore's temporary directory, and the other three paths are inside it. newDataDir is
 	// the data directory being built. snapshotPath is the decoded snapshot of the default keyspace.
 	// keyspacesDir holds the snapshots of the other keyspaces.
-	workDir, newDataDir, snapshotPath, keyspacesDir                      string
-	previousDataDir, discardedDataDir, keptRestoredDir, undoneRestoreDir string
+	workDir, newDataDir, snapshotPath, keyspacesDir                                string
+	previousDataDir, discardedDataDir, retainedAfterUndoDir, discardedAfterUndoDir string
 	// legacyNewDataDir is where older versions built the new data directory.
 	legacyNewDataDir string
 }
@@ -66,8 +66,8 @@ func newDataDirSwap(f disk.FS, dir, restoreID string) (*dataDirSwap, error) {
 	}
 	s.workDir, s.legacyNewDataDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
 	s.newDataDir, s.snapshotPath, s.keyspacesDir = filepath.Join(s.workDir, "data"), filepath.Join(s.workDir, snapshotFile), filepath.Join(s.workDir, "keyspaces")
-	s.previousDataDir, s.discardedDataDir, s.undoneRestoreDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
-	s.keptRestoredDir = dir + ".written" + suffix
+	s.previousDataDir, s.discardedDataDir, s.discardedAfterUndoDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
+	s.retainedAfterUndoDir = dir + ".written" + suffix
 	return s, nil
 }
 
@@ -91,7 +91,7 @@ func (s *dataDirSwap) requireDirsAbsent(dirs ...string) error {
 			return err
 		}
 		if exists {
-			return foreignDirError(dir)
+			return unexpectedDirError(dir)
 		}
 	}
 	return nil
@@ -118,7 +118,7 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 	if record, err := s.readRestoreRecord(s.dataDir); err != nil || record != nil {
 		return record, err
 	}
-	if undone, err := s.readRestoreRecord(s.keptRestoredDir); err != nil || undone == nil {
+	if undone, err := s.readRestoreRecord(s.retainedAfterUndoDir); err != nil || undone == nil {
 		return nil, err
 	}
 	// A restore with this ID was undone, but its data directory was retained. Reject a new restore with the
@@ -130,13 +130,13 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 			return nil, err
 		}
 		if !before {
-			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.keptRestoredDir)
+			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.retainedAfterUndoDir)
 		}
 		next = "undo" // the undo was interrupted, so tell the user to run it again
 	}
 	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
 		"%s --data-dir=%s --once=%s first, or use a different --once ID",
-		s.restoreID, s.keptRestoredDir, next, s.dataDir, s.restoreID)
+		s.restoreID, s.retainedAfterUndoDir, next, s.dataDir, s.restoreID)
 }
 
 // prepareWorkDir rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that
@@ -149,7 +149,7 @@ func (s *dataDirSwap) prepareWorkDir() (io.Closer, error) {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireDirsAbsent(s.discardedDataDir, s.keptRestoredDir, s.undoneRestoreDir); err != nil { // these paths must be free, because "backup undo" and "backup finish" rename directories to them
+		if err := s.requireDirsAbsent(s.discardedDataDir, s.retainedAfterUndoDir, s.discardedAfterUndoDir); err != nil { // these paths must be free, because "backup undo" and "backup finish" rename directories to them
 			return nil, err
 		}
 	}
@@ -166,17 +166,17 @@ func (s *dataDirSwap) rollBack() error {
 	if err != nil {
 		return err
 	}
-	if err := s.removeReplacedMarker(); err != nil {
+	if err := s.removeReplacedDirMarker(); err != nil {
 		return err
 	}
 	if record, err := s.readRestoreRecord(s.legacyNewDataDir); err != nil {
 		return err
 	} else if record != nil {
-		if err := s.removeDirIfMarked(s.legacyNewDataDir, restoreRecordFile); err != nil {
+		if err := s.removeDirIfHasMarkerFile(s.legacyNewDataDir, restoreRecordFile); err != nil {
 			return err
 		}
 	}
-	return s.removeDirIfRestored(s.undoneRestoreDir)
+	return s.removeDirIfCreatedByRestore(s.discardedAfterUndoDir)
 }
 
 // checkReplaceable returns an error unless the existing directory is empty or a MetaStore data directory. It
@@ -223,11 +223,11 @@ func (s *dataDirSwap) installNewDataDir() error {
 			return err
 		}
 		defer func() { _ = lock.Close() }() // if Close fails, the lock is released when the process exits
-		if err := s.createMarkerFile(s.dataDir, s.replacedMarkerName()); err != nil {
+		if err := s.createMarkerFile(s.dataDir, s.replacedDirMarkerName()); err != nil {
 			return err
 		}
 		if err := s.renameDir(s.dataDir, s.previousDataDir); err != nil {
-			return errors.Join(err, s.removeReplacedMarker())
+			return errors.Join(err, s.removeReplacedDirMarker())
 		}
 	}
 	return s.renameDir(s.newDataDir, s.dataDir)

@@ -22,12 +22,12 @@ const (
 	workDirMarkerFile = "RESTORING"
 	// replacedDirMarkerPrefix, followed by the restore ID, is the name of the marker file that a restore
 	// writes into the old data directory before replacing it.
-	replacedMarkerPrefix = "REPLACED-"
+	replacedDirMarkerPrefix = "REPLACED-"
 )
 
-func (s *dataDirSwap) replacedMarkerName() string { return replacedMarkerPrefix + s.restoreID }
+func (s *dataDirSwap) replacedDirMarkerName() string { return replacedDirMarkerPrefix + s.restoreID }
 
-func foreignDirError(dir string) error {
+func unexpectedDirError(dir string) error {
 	return failure.Errorf(failure.AlreadyExists, "%s already exists and does not belong to this restore; move it elsewhere", dir)
 }
 
@@ -60,14 +60,14 @@ func (s *dataDirSwap) createMarkerFile(dir, marker string) error {
 	return nil
 }
 
-// removeReplacedMarker removes the REPLACED-ID marker file from a data directory whose replacement was
+// removeReplacedDirMarker removes the REPLACED-ID marker file from a data directory whose replacement was
 // abandoned or undone.
-func (s *dataDirSwap) removeReplacedMarker() error {
-	marked, err := s.hasMarkerFile(s.dataDir, s.replacedMarkerName())
+func (s *dataDirSwap) removeReplacedDirMarker() error {
+	marked, err := s.hasMarkerFile(s.dataDir, s.replacedDirMarkerName())
 	if err != nil || !marked {
 		return err
 	}
-	if err := s.fs.Remove(filepath.Join(s.dataDir, s.replacedMarkerName())); err != nil {
+	if err := s.fs.Remove(filepath.Join(s.dataDir, s.replacedDirMarkerName())); err != nil {
 		return failure.WrapLocalIOError("remove the marker file from "+s.dataDir, err)
 	}
 	return nil
@@ -80,10 +80,10 @@ func (s *dataDirSwap) hasPreviousDataDir() (bool, error) {
 	if exists, err := s.dirExists(s.previousDataDir); err != nil || !exists {
 		return false, err
 	}
-	if marked, err := s.hasMarkerFile(s.previousDataDir, s.replacedMarkerName()); err != nil || marked {
+	if marked, err := s.hasMarkerFile(s.previousDataDir, s.replacedDirMarkerName()); err != nil || marked {
 		return marked, err
 	}
-	for _, dir := range []string{s.dataDir, s.legacyNewDataDir, s.keptRestoredDir, s.undoneRestoreDir} {
+	for _, dir := range []string{s.dataDir, s.legacyNewDataDir, s.retainedAfterUndoDir, s.discardedAfterUndoDir} {
 		record, err := s.readRestoreRecord(dir)
 		if err != nil {
 			return false, err
@@ -92,7 +92,7 @@ func (s *dataDirSwap) hasPreviousDataDir() (bool, error) {
 			return true, nil
 		}
 	}
-	return false, foreignDirError(s.previousDataDir)
+	return false, unexpectedDirError(s.previousDataDir)
 }
 
 // createWorkDir creates and locks the work directory.
@@ -135,25 +135,25 @@ func (s *dataDirSwap) removeWorkDir() error {
 			return failure.WrapLocalIOError("remove "+s.workDir, err)
 		}
 	}
-	return s.removeDirIfMarked(s.workDir, workDirMarkerFile)
+	return s.removeDirIfHasMarkerFile(s.workDir, workDirMarkerFile)
 }
 
-// removeDirIfRestored deletes dir if this restore created it.
-func (s *dataDirSwap) removeDirIfRestored(dir string) error {
+// removeDirIfCreatedByRestore deletes dir if this restore created it.
+func (s *dataDirSwap) removeDirIfCreatedByRestore(dir string) error {
 	record, err := s.readRestoreRecord(dir)
 	if err != nil {
 		return err
 	}
 	if record == nil {
-		return s.removeDirIfMarked(dir, "")
+		return s.removeDirIfHasMarkerFile(dir, "")
 	}
-	return s.removeDirIfMarked(dir, restoreRecordFile)
+	return s.removeDirIfHasMarkerFile(dir, restoreRecordFile)
 }
 
-// removeDirIfMarked deletes dir if it contains the given marker file or is empty, and otherwise does nothing.
+// removeDirIfHasMarkerFile deletes dir if it contains the given marker file or is empty, and otherwise does nothing.
 // The marker file is deleted last, so that an interrupted deletion can be retried. If dir contains files that
 // neither a member nor a restore created, those files and the marker file are kept.
-func (s *dataDirSwap) removeDirIfMarked(dir, marker string) error {
+func (s *dataDirSwap) removeDirIfHasMarkerFile(dir, marker string) error {
 	names, isDir, err := s.listDir(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
 		return err
@@ -196,7 +196,7 @@ func (s *dataDirSwap) removeOwnedFiles(dir, marker string) error {
 func (s *dataDirSwap) splitEntriesByOwner(dir string) (owned, foreign []string, err error) {
 	owned, others, err := datadir.ClassifyEntries(s.fs, dir)
 	for _, name := range others {
-		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workDirMarkerFile || strings.HasPrefix(name, replacedMarkerPrefix) {
+		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workDirMarkerFile || strings.HasPrefix(name, replacedDirMarkerPrefix) {
 			owned = append(owned, name)
 		} else {
 			foreign = append(foreign, name)

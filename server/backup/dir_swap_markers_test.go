@@ -35,7 +35,7 @@ func (k *swapFixture) mustRestoreAsEarlierVersion() {
 		k.t.Fatal(err)
 	}
 	write(k.t, filepath.Join(k.dir, restoreRecordFile), b)
-	if err := os.Remove(filepath.Join(k.dir+".before-w1", replacedMarkerPrefix+"w1")); err != nil {
+	if err := os.Remove(filepath.Join(k.dir+".before-w1", replacedDirMarkerPrefix+"w1")); err != nil {
 		k.t.Fatal(err)
 	}
 }
@@ -212,7 +212,7 @@ func TestUndoAndFinishKeepUserFiles(t *testing.T) {
 	take(t, endpoint, "b", dest, nil)
 	for suffix, command := range map[string]func(dir, restoreID string) (string, error){".old-w1": FinishRestore, ".undone-w1": UndoRestore} {
 		k := newSwapFixture(t, dest, true)
-		k.options.MemberConfig.UsesOnlyEtcdSettings = true
+		k.options.MemberConfig.UsesOnlyEtcdCompatibleSettings = true
 		files := []string{"my.db", "tmp/my.db"}
 		createUserFiles(t, k.dir, append(files, "tmp/snapshot-1.db")...)
 		k.mustRestore()

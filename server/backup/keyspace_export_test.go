@@ -26,7 +26,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 3)
 	dest := t.TempDir()
-	if m := take(t, endpoint, "none", dest, nil); m.FormatVersion != formatInitial || len(listDir(t, filepath.Join(dest, "none"))) != 2 {
+	if m := take(t, endpoint, "none", dest, nil); m.FormatVersion != initialManifestFormat || len(listDir(t, filepath.Join(dest, "none"))) != 2 {
 		t.Errorf("without other keyspaces the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "none")))
 	}
 	for i, name := range []string{"a", "gone", "z"} {
@@ -39,7 +39,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := take(t, endpoint, "two", dest, func(o *TakeOptions) { o.VerificationMethod = VerifyByRestoreTest })
-	if m.FormatVersion != formatWithKeyspaces || m.KeyspacesTar.KeyspaceCount != 2 {
+	if m.FormatVersion != manifestFormatWithKeyspaces || m.KeyspacesTar.KeyspaceCount != 2 {
 		t.Errorf("the manifest is %+v", m)
 	}
 	var dirs []*check.Report
@@ -75,7 +75,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 // testdata contains a backup of each format, written by the first version that supported it.
 func TestEveryFormatIsRestored(t *testing.T) {
 	t.Parallel()
-	for format, keyspaces := range map[int][]string{formatInitial: nil, formatWithKeyspaces: {"tenant-a 3", "tenant-b 0"}, formatWithAttemptID: nil} {
+	for format, keyspaces := range map[int][]string{initialManifestFormat: nil, manifestFormatWithKeyspaces: {"tenant-a 3", "tenant-b 0"}, manifestFormatWithAttemptID: nil} {
 		o := restoreOptions(fmt.Sprintf("format%d", format), "testdata", filepath.Join(t.TempDir(), "data"))
 		done, err := Restore(t.Context(), o)
 		if err != nil {

@@ -159,7 +159,7 @@ func (l *keyspaceLoader) prepareSnapshot(ctx context.Context) (string, error) {
 func (l *keyspaceLoader) snapshotFromArchive(ctx context.Context) (string, error) {
 	g := pitr.NewRecoveryQuery(l.opts.RecoveryTarget, cmp.Or(l.opts.SourceKeyspace, l.keyspaceNameFromEndpoint()), true)
 	if l.opts.SourceKeyspace == "" {
-		g = g.PreferArchivedKeyspace()
+		g = g.WithSingleKeyspaceAutoSelect()
 	}
 	file := filepath.Join(l.scratch.path, snapshotFile)
 	done, _, err := extractRecoveryPoint(ctx, pitr.Archive{Store: l.sourceStore, Name: l.opts.BackupName, AgeIdentities: l.ageIdentities}, g, l.opts.ExpectedClusterID, file, "", l.logger)

@@ -23,10 +23,10 @@ const (
 	// The format versions of a backup and its manifest. Format 2 is used only if there are non-default
 	// keyspaces, and format 3 only if the backup has an AttemptID, so that older versions can restore all
 	// other backups.
-	formatInitial        = 1
-	formatWithKeyspaces  = 2
-	formatWithAttemptID  = 3
-	newestManifestFormat = formatWithAttemptID
+	initialManifestFormat       = 1
+	manifestFormatWithKeyspaces = 2
+	manifestFormatWithAttemptID = 3
+	newestManifestFormat        = manifestFormatWithAttemptID
 
 	manifestFile     = destination.ManifestFile
 	snapshotFile     = destination.SnapshotFile
@@ -150,11 +150,11 @@ func (m *Manifest) objectName(file string) string {
 func (m *Manifest) minFormatVersion() int {
 	switch {
 	case m.AttemptID != "":
-		return formatWithAttemptID
+		return manifestFormatWithAttemptID
 	case m.KeyspacesTar.KeyspaceCount > 0:
-		return formatWithKeyspaces
+		return manifestFormatWithKeyspaces
 	}
-	return formatInitial
+	return initialManifestFormat
 }
 
 // encode computes ManifestSHA256 and returns the serialized manifest.

@@ -78,7 +78,7 @@ type sourceMember struct {
 	metaStoreVersion string
 	// linearizableReadAddr is the address of the member that served the linearizable read in
 	// waitUntilCaughtUp. The snapshot must come from the same address. It is empty if the read was skipped.
-	caughtUpRemoteAddr string
+	linearizableReadAddr string
 }
 
 func (s *sourceMember) clusterID() string { return strconv.FormatUint(s.status.Header.ClusterId, 16) }
@@ -269,12 +269,12 @@ func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) 
 		}
 	}
 	if best == nil {
-		return nil, failure.Errorf(memberFailureReason(errs...), "no member is available: %w", errOrAllEndpointsFailed(errors.Join(errs...)))
+		return nil, failure.Errorf(memberFailureReason(errs...), "no member is available: %w", defaultToAllEndpointsFailedError(errors.Join(errs...)))
 	}
 	return best, nil
 }
 
-func errOrAllEndpointsFailed(err error) error {
+func defaultToAllEndpointsFailedError(err error) error {
 	if err == nil {
 		return errors.New("all endpoints have failed")
 	}
@@ -324,7 +324,7 @@ func (s *sourceMember) waitUntilCaughtUp(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the member failed to catch up with the cluster: %w", err)
 	}
-	s.caughtUpRemoteAddr = remote.String()
+	s.linearizableReadAddr = remote.String()
 	return nil
 }
 
@@ -348,7 +348,7 @@ func (s *sourceMember) openSnapshotStream(ctx context.Context, file string) (*sn
 	if err != nil {
 		return nil, err
 	}
-	if remote, ok := peer.FromContext(stream.Context()); s.caughtUpRemoteAddr != "" && (!ok || remote.String() != s.caughtUpRemoteAddr) {
+	if remote, ok := peer.FromContext(stream.Context()); s.linearizableReadAddr != "" && (!ok || remote.String() != s.linearizableReadAddr) {
 		return nil, errors.Join(errors.New("the connection was lost before the snapshot started"), in.close())
 	}
 	return in, nil

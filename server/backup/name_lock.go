@@ -29,7 +29,7 @@ const nameLockFilePrefix = "taking-"
 // on an unresponsive node. The later process writes its own ID into the lock. The earlier process rereads the
 // lock before each object becomes visible, and aborts. One of its requests may still arrive much later, so
 // the later process uses different object names. The later process also deletes the earlier one's objects,
-// because they could fill the destination. The lock lists which files those are; see fileOwnership.
+// because they could fill the destination. The lock lists which files those are; see backupFileInventory.
 //
 // If a retention policy prevents overwriting the earlier lock, the later process continues under that lock
 // and deletes nothing. Both processes may then finish, and the backup is that of one of them.
@@ -44,13 +44,13 @@ func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 		return err
 	}
 	t.requestsMayBeInFlight = t.previousNameLockContent != ""
-	var own fileOwnership
+	var own backupFileInventory
 	own.addNamesFromMarkerFile(t.previousNameLockContent)
 	next := own // carry over the file names from the old lock file, so that they can still be cleaned up if this process crashes
 	if t.requestsMayBeInFlight || len(earlier) > 0 {
 		t.manifest.AttemptID = id
 	} else {
-		next.reserveNames(t.manifest.snapshotObject().name, t.manifest.keyspacesObject().name, t.manifest.commitMarkerName())
+		next.reserveFileNames(t.manifest.snapshotObject().name, t.manifest.keyspacesObject().name, t.manifest.commitMarkerName())
 	}
 	t.nameLockContent = next.buildMarkerContent(t.manifest.ClusterID, id)
 	lockErr := t.writeNameLock(ctx)
@@ -71,7 +71,7 @@ func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 		return err
 	}
 	if err = lockErr; err == nil {
-		err = t.deleteEarlierAttempts(ctx, earlier, own)
+		err = t.deleteFilesOfEarlierAttempts(ctx, earlier, own)
 	}
 	if err != nil {
 		t.opts.Logger.Warn("could not delete the files of an earlier attempt; they remain until the backup is deleted", "error", err)
@@ -86,7 +86,7 @@ func (t *backupWriter) writeNameLock(ctx context.Context) error {
 // freeSpaceForNameLock deletes the files of earlier attempts at this backup when the destination is too full
 // to store even the lock file. It deletes the existing lock file first, so that an earlier process that is
 // still running notices and aborts.
-func (t *backupWriter) freeSpaceForNameLock(ctx context.Context, earlier []string, own fileOwnership) error {
+func (t *backupWriter) freeSpaceForNameLock(ctx context.Context, earlier []string, own backupFileInventory) error {
 	if err := t.checkNoNameConflict(earlier); err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (t *backupWriter) freeSpaceForNameLock(ctx context.Context, earlier []strin
 		return err
 	}
 	t.previousNameLockContent = ""
-	return t.deleteEarlierAttempts(ctx, earlier, own)
+	return t.deleteFilesOfEarlierAttempts(ctx, earlier, own)
 }
 
 // checkNoNameConflict returns an error if the backup's name is already in use: files contains a manifest or
@@ -122,7 +122,7 @@ func (t *backupWriter) readNameLock(ctx context.Context) (string, error) {
 // isOwnNameLockContent reports whether the content of the backup's lock file shows that this process still
 // holds the lock. It accepts both the content that this process wrote and the previous content, because some
 // object stores refuse to overwrite an object or serve the old version for a while.
-func (t *backupWriter) holdsNameLock(content string) bool {
+func (t *backupWriter) isOwnNameLockContent(content string) bool {
 	return content == t.nameLockContent || content != "" && content == t.previousNameLockContent
 }
 
@@ -130,7 +130,7 @@ func (t *backupWriter) holdsNameLock(content string) bool {
 // happens when another process starts, completes or deletes the same backup.
 func (t *backupWriter) checkNameLockHeld(ctx context.Context) error {
 	content, err := t.readNameLock(ctx)
-	if err != nil || t.holdsNameLock(content) {
+	if err != nil || t.isOwnNameLockContent(content) {
 		return err
 	}
 	if _, err := t.checkBackupAbsent(ctx); err != nil {
@@ -153,7 +153,7 @@ func (t *backupWriter) checkBeforePublish(ctx context.Context) error {
 }
 
 // writeChecksumFile records an object's SHA-256 in a separate file, before the object becomes visible. A
-// later cleanup uses that file to tell the object from a user's file of the same name; see fileOwnership. An
+// later cleanup uses that file to tell the object from a user's file of the same name; see backupFileInventory. An
 // object whose name contains a random attempt ID needs no such proof, and is skipped.
 func (t *backupWriter) writeChecksumFile(ctx context.Context, object, sha256 string) error {
 	receipt := path.Join(t.opts.BackupName, checksumFilePrefix+sha256)
@@ -166,15 +166,15 @@ func (t *backupWriter) writeChecksumFile(ctx context.Context, object, sha256 str
 
 // eofHookReader wraps r and calls onEOF when r reaches EOF. If onEOF fails, Read returns that error instead
 // of io.EOF, which makes the destination discard the upload.
-type eofCheckingReader struct {
-	r          io.Reader
-	checkAtEOF func() error
+type eofHookReader struct {
+	r     io.Reader
+	onEOF func() error
 }
 
-func (g *eofCheckingReader) Read(b []byte) (int, error) {
+func (g *eofHookReader) Read(b []byte) (int, error) {
 	n, err := g.r.Read(b)
 	if errors.Is(err, io.EOF) {
-		if err := g.checkAtEOF(); err != nil {
+		if err := g.onEOF(); err != nil {
 			return n, err
 		}
 	}
@@ -187,10 +187,10 @@ func (t *backupWriter) releaseNameLock(ctx context.Context) error {
 	if t.nameLockPath == "" {
 		return nil
 	}
-	if own := new(fileOwnership); own.addNamesFromMarkerFile(t.previousNameLockContent) {
+	if own := new(backupFileInventory); own.addNamesFromMarkerFile(t.previousNameLockContent) {
 		files, err := t.dest.ListBackupFiles(ctx, t.opts.BackupName)
 		if err == nil {
-			err = own.confirmReservedObjects(ctx, t.dest, t.opts.BackupName, files)
+			err = own.verifyOwnershipOfReservedFiles(ctx, t.dest, t.opts.BackupName, files)
 		}
 		if err != nil || slices.ContainsFunc(files, func(file string) bool {
 			attempt, ok := own.attemptIDForFile(file)

@@ -176,7 +176,7 @@ func readObject(ctx context.Context, s destination.Store, m *Manifest, o backupO
 		return err
 	}
 	defer func() { _ = r.Close() }() // a close error is harmless after only reading
-	source := destination.NewErrRecordingReader(ctx, r)
+	source := destination.NewErrorCapturingReader(ctx, r)
 	stored := newDigestReader(source)
 	target := &errRecordingWriter{w: w}
 	plain, err := decodeObjectTo(stored, m, o, keys, target)
@@ -251,7 +251,7 @@ func (t *errRecordingWriter) Write(b []byte) (int, error) {
 
 // copyRawSnapshot copies a raw snapshot file, which has no manifest, to w.
 func copyRawSnapshot(ctx context.Context, r io.Reader, w io.Writer) error {
-	source, target := destination.NewErrRecordingReader(ctx, r), &errRecordingWriter{w: w}
+	source, target := destination.NewErrorCapturingReader(ctx, r), &errRecordingWriter{w: w}
 	_, err := io.CopyBuffer(target, source, make([]byte, codec.CopyBufferBytes))
 	if err != nil && target.writeErr == nil {
 		return failure.WithReason(failure.Unreachable, fmt.Errorf("read the snapshot: %w", err))

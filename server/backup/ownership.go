@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// fileOwnership records which files in a backup's directory were written by MetaStore, and so may be deleted.
+// backupFileInventory records which files in a backup's directory were written by MetaStore, and so may be deleted.
 // The directory may also contain a user's files, which are often called snapshot.db too.
 //
 // The information comes from the manifest and from two kinds of marker files: name locks, which reserve the
@@ -31,17 +31,17 @@ import (
 // store a file with that name after a failed backup. Before such an object becomes visible, the attempt
 // therefore also writes a file named checksum-SHA256. Deleting a complete backup needs no such file: it takes
 // the sizes from the manifest, and adds NAME=SIZE lines to its marker file.
-type fileOwnership struct {
+type backupFileInventory struct {
 	// hasManifestOrMarker is true if the directory contains a manifest, a lock file or a commit marker file.
 	// If it is false, none of the directory's files is treated as part of a backup.
 	hasManifestOrMarker bool
 	// reservedFileNames holds the file names that belong to the backup according to its manifest or lock
 	// files. It omits names that contain a random attempt ID, because those cannot collide with a user's
 	// files.
-	reservedNames []string
+	reservedFileNames []string
 	// verifiedOwnedFiles lists the files whose size or SHA-256 shows that MetaStore wrote them, rather than a
 	// user who chose the same file name.
-	confirmedObjectNames []string
+	verifiedOwnedFiles []string
 }
 
 // checksumFilePrefix starts the name of a file that records an object's SHA-256. The prefix sorts before all
@@ -52,9 +52,9 @@ var (
 	checksumFilePattern    = regexp.MustCompile(`^` + checksumFilePrefix + `[0-9a-f]{64}$`)
 	markerFirstLinePattern = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
 	nameLockFilePattern    = regexp.MustCompile(`^` + nameLockFilePrefix + `[0-9a-f]{1,16}$`)
-	// attemptFilePattern matches the snapshot, the keyspace tar file and the commit marker of a backup. It
+	// backupFileNamePattern matches the snapshot, the keyspace tar file and the commit marker of a backup. It
 	// captures the attempt ID in the file name, if there is one.
-	attemptFilePattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
+	backupFileNamePattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
 	// tempFileSuffixPattern matches the ".part-DIGITS" suffix of a destination's temporary files. It requires
 	// five digits, so that it does not match the files that a user created with split(1).
 	tempFileSuffixPattern = regexp.MustCompile(regexp.QuoteMeta(destination.TempFileInfix) + `[0-9]{5,}$`)
@@ -62,22 +62,22 @@ var (
 
 // legacyReservedFileNames lists the file names that older MetaStore versions used for a backup. It is the
 // fallback for lock files and commit markers written by those versions, which do not list the backup's files.
-var legacyReservedNames = []string{
+var legacyReservedFileNames = []string{
 	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
 	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", commitMarkerFile,
 }
 
 // readBackupFileInventory determines which files in a backup's directory MetaStore wrote, by reading the lock
 // files and commit markers that list them. It also returns the names of the lock files.
-func readFileOwnership(ctx context.Context, s destination.Store, name string, files []string) (own fileOwnership, locks []string, err error) {
+func readBackupFileInventory(ctx context.Context, s destination.Store, name string, files []string) (own backupFileInventory, locks []string, err error) {
 	for _, file := range files {
 		isLock := nameLockFilePattern.MatchString(file)
-		if !isLock && (!strings.HasPrefix(file, commitMarkerFile) || !attemptFilePattern.MatchString(file)) {
+		if !isLock && (!strings.HasPrefix(file, commitMarkerFile) || !backupFileNamePattern.MatchString(file)) {
 			continue
 		}
 		content, err := readMarkerFile(ctx, s, path.Join(name, file))
 		if err != nil {
-			return fileOwnership{}, nil, err
+			return backupFileInventory{}, nil, err
 		}
 		if own.addNamesFromMarkerFile(content) && isLock {
 			locks = append(locks, file)
@@ -105,34 +105,34 @@ func readMarkerFile(ctx context.Context, s destination.Store, name string) (stri
 
 // addNamesFromMarkerFile parses the content of a lock file or commit marker, and adds the file names listed
 // there to reservedFileNames. It returns false if the content is malformed.
-func (o *fileOwnership) addNamesFromMarkerFile(content string) bool {
+func (o *backupFileInventory) addNamesFromMarkerFile(content string) bool {
 	first, names, hasNames := strings.Cut(content, "\n")
 	if !markerFirstLinePattern.MatchString(first) {
 		return false
 	}
 	if hasNames {
-		o.reserveNames(strings.Fields(names)...)
+		o.reserveFileNames(strings.Fields(names)...)
 	} else {
-		o.reserveNames(legacyReservedNames...)
+		o.reserveFileNames(legacyReservedFileNames...)
 	}
 	return true
 }
 
 // reserveFileNames adds the base names of the given paths to reservedFileNames, and sets hasManifestOrMarker.
-func (o *fileOwnership) reserveNames(names ...string) {
+func (o *backupFileInventory) reserveFileNames(names ...string) {
 	o.hasManifestOrMarker = true
 	for _, name := range names {
-		if file := path.Base(name); !slices.Contains(o.reservedNames, file) {
-			o.reservedNames = append(o.reservedNames, file)
+		if file := path.Base(name); !slices.Contains(o.reservedFileNames, file) {
+			o.reservedFileNames = append(o.reservedFileNames, file)
 		}
 	}
 }
 
 // verifyOwnershipOfReservedFiles checks whether MetaStore wrote each file in reservedFileNames, by comparing
 // the file with its recorded size or SHA-256. It adds the matching files to verifiedOwnedFiles.
-func (o *fileOwnership) confirmReservedObjects(ctx context.Context, s destination.Store, name string, files []string) error {
+func (o *backupFileInventory) verifyOwnershipOfReservedFiles(ctx context.Context, s destination.Store, name string, files []string) error {
 	for _, file := range files {
-		if _, ok := o.attemptIDForFile(file); ok || !slices.Contains(o.reservedNames, file) {
+		if _, ok := o.attemptIDForFile(file); ok || !slices.Contains(o.reservedFileNames, file) {
 			continue
 		}
 		r, size, err := s.Open(ctx, path.Join(name, file))
@@ -142,9 +142,9 @@ func (o *fileOwnership) confirmReservedObjects(ctx context.Context, s destinatio
 		if err != nil {
 			return err
 		}
-		ours := slices.Contains(o.reservedNames, formatNameSizeLine(file, size))
+		ours := slices.Contains(o.reservedFileNames, formatNameSizeLine(file, size))
 		if !ours && slices.ContainsFunc(files, checksumFilePattern.MatchString) {
-			content := newDigestReader(destination.NewErrRecordingReader(ctx, r))
+			content := newDigestReader(destination.NewErrorCapturingReader(ctx, r))
 			_, err = io.Copy(io.Discard, content)
 			ours = slices.Contains(files, checksumFilePrefix+content.sha256Hex())
 		}
@@ -152,7 +152,7 @@ func (o *fileOwnership) confirmReservedObjects(ctx context.Context, s destinatio
 			return failure.WithReason(failure.Failed, fmt.Errorf("read %s: %w", file, err))
 		}
 		if ours {
-			o.confirmedObjectNames = append(o.confirmedObjectNames, file)
+			o.verifiedOwnedFiles = append(o.verifiedOwnedFiles, file)
 		}
 	}
 	return nil
@@ -164,28 +164,28 @@ func formatNameSizeLine(name string, sizeBytes int64) string {
 
 // buildMarkerContent returns the content for a new lock file or commit marker: a line with owner and id,
 // followed by one line per reserved file name.
-func (o *fileOwnership) buildMarkerContent(owner, id string) string {
-	return owner + " " + id + "\n" + strings.Join(o.reservedNames, "\n") + "\n"
+func (o *backupFileInventory) buildMarkerContent(owner, id string) string {
+	return owner + " " + id + "\n" + strings.Join(o.reservedFileNames, "\n") + "\n"
 }
 
 // attemptIDForFile returns the ID of the backup attempt that wrote a data file or its temporary file. ok is
 // false for lock files, the manifest, and any file that a user may have created.
-func (o *fileOwnership) attemptIDForFile(file string) (attempt string, ok bool) {
+func (o *backupFileInventory) attemptIDForFile(file string) (attempt string, ok bool) {
 	complete := tempFileSuffixPattern.ReplaceAllString(file, "")
-	m := attemptFilePattern.FindStringSubmatch(complete)
+	m := backupFileNamePattern.FindStringSubmatch(complete)
 	if m == nil || !o.hasManifestOrMarker {
 		return "", o.hasManifestOrMarker && checksumFilePattern.MatchString(complete)
 	}
 	if complete != file || file == commitMarkerFile {
-		return m[1], m[1] != "" || slices.Contains(o.reservedNames, complete)
+		return m[1], m[1] != "" || slices.Contains(o.reservedFileNames, complete)
 	}
-	return m[1], m[1] != "" || slices.Contains(o.confirmedObjectNames, file)
+	return m[1], m[1] != "" || slices.Contains(o.verifiedOwnedFiles, file)
 }
 
 // ownsFile reports whether MetaStore wrote a file, so that it is safe to delete. It returns false for the
 // manifest and the lock files, because the caller must delete those last. Their temporary files are reported
 // as owned.
-func (o *fileOwnership) ownsFile(file string) bool {
+func (o *backupFileInventory) ownsFile(file string) bool {
 	if complete := tempFileSuffixPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || nameLockFilePattern.MatchString(complete)) {
 		return o.hasManifestOrMarker
 	}

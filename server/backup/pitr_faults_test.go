@@ -34,7 +34,7 @@ func startArchivedMember(t *testing.T) archivedMember {
 func (f archivedMember) put(value string) (moment time.Time, want func(pitr.RecoveryTarget)) {
 	f.t.Helper()
 	must(f.t)(f.client.Put(f.t.Context(), "k", value))
-	f.NewestPointTime = time.Time{} // force a new point even if the clock went backwards
+	f.NewestRecoveryPointTime = time.Time{} // force a new point even if the clock went backwards
 	moment, keys := f.flushedPoint(), currentKeys(f.t, f.client)
 	return moment, func(u pitr.RecoveryTarget) {
 		f.t.Helper()

@@ -64,7 +64,7 @@ func (f *testArchiver) nextPoint() time.Time {
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
 	defer cancel()
 	f.clock = f.clock.Add(time.Second)
-	for !f.NewestPointTime.After(f.clock) || f.BaseSnapshotInProgress() {
+	for !f.NewestRecoveryPointTime.After(f.clock) || f.BaseSnapshotInProgress() {
 		if f.NeedsBaseSnapshot() {
 			f.BeginBaseSnapshot(ctx)
 		}
@@ -72,7 +72,7 @@ func (f *testArchiver) nextPoint() time.Time {
 			f.t.Fatalf("there is no new moment: %v", err)
 		}
 	}
-	return f.NewestPointTime
+	return f.NewestRecoveryPointTime
 }
 
 // flushedPoint is like nextPoint, but also uploads the segment.
@@ -80,7 +80,7 @@ func (f *testArchiver) flushedPoint() time.Time {
 	f.t.Helper()
 	at := f.nextPoint()
 	must(f.t)(nil, f.Flush(f.t.Context()))
-	must(f.t)(nil, f.DeleteReplacedSegments(f.t.Context()))
+	must(f.t)(nil, f.DeleteMergedSegments(f.t.Context()))
 	return at
 }
 
@@ -122,7 +122,7 @@ func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), inspe
 		return nil, nil, err
 	}
 	keys := map[string]string{}
-	must(t)(check.Run(check.Options{DataDir: o.MemberConfig.DataDir, OnStateVerified: func(m *state.Machine) error {
+	must(t)(check.Run(check.Options{DataDir: o.MemberConfig.DataDir, OnCheckPassed: func(m *state.Machine) error {
 		for _, k := range append(m.Keyspaces(), m.Keyspace) {
 			r, err := k.Range(allKeys)
 			must(t)(nil, err)

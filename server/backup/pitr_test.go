@@ -93,8 +93,8 @@ func TestEachPointIsRestored(t *testing.T) {
 	wantReason(t, "without the key", err, failure.WrongKey)
 	for _, key := range []string{"", identity} {
 		done, err := VerifyArchive(t.Context(), VerifyOptions{BackupName: "all", Source: o.Destination, Codec: CodecOptions{AgeIdentityFile: key}, Logger: discardLogger})
-		if err != nil || len(done.RecoveryWindows) != 1 || !done.RecoveryWindows[0].End.Equal(f.NewestPointTime) {
-			t.Errorf("with the key %q, verify says %+v, %v; want one span until %s", key, done, err, f.NewestPointTime)
+		if err != nil || len(done.RecoveryWindows) != 1 || !done.RecoveryWindows[0].End.Equal(f.NewestRecoveryPointTime) {
+			t.Errorf("with the key %q, verify says %+v, %v; want one span until %s", key, done, err, f.NewestRecoveryPointTime)
 		}
 	}
 }
@@ -332,7 +332,7 @@ func TestOldChangesAreDeleted(t *testing.T) {
 	oldest := len(moments) - 7
 	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
 	_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: moments[0]}), nil)
-	if from := f.Status().OldestPointTime; failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.HasSuffix(err.Error(), from.Format(pitr.TargetTimeFormat)) {
+	if from := f.Status().OldestRecoveryPointTime; failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.HasSuffix(err.Error(), from.Format(pitr.TargetTimeFormat)) {
 		t.Errorf("the first moment: %v; want that %s is the nearest", err, from)
 	}
 
@@ -377,14 +377,14 @@ func TestArchiverRun(t *testing.T) {
 	must(t)(nil, os.Mkdir(dest, 0o700))
 	must(t)(client.Put(t.Context(), "k", "v"))
 	until("the put is stored", func(s pitr.ArchiverStatus) bool {
-		return s.NewestPointRevision == 3 && s.FailureReason == "" && s.BaseSnapshotComplete && !s.OldestPointTime.IsZero()
+		return s.NewestRecoveryPointRevision == 3 && s.FailureReason == "" && s.BaseSnapshotComplete && !s.OldestRecoveryPointTime.IsZero()
 	})
 
 	// The segment for this time has not been uploaded yet.
 	must(t)(client.Put(t.Context(), "k", "last"))
 	wanted := time.Now().Add(2 * time.Second)
 	_, chosen, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: wanted}), nil)
-	if err != nil || chosen.Time.After(wanted) || f.Status().NewestPointTime.Before(chosen.Time) || time.Now().Before(wanted) {
+	if err != nil || chosen.Time.After(wanted) || f.Status().NewestRecoveryPointTime.Before(chosen.Time) || time.Now().Before(wanted) {
 		t.Errorf("a restore to %s has %v, %v", wanted, chosen, err)
 	}
 	stop()

@@ -56,7 +56,7 @@ func addChangeArchiveHint(ctx context.Context, s destination.Store, name string,
 // replayedRecoveryPoint holds the contents of the keyspaces at a recovery point, ready to be written as
 // snapshot files.
 type replayedRecoveryPoint struct {
-	*pitr.ReplayedContents
+	*pitr.ReplayResult
 	// manifest is a synthetic backup manifest that describes the data at the recovery point.
 	manifest *Manifest
 }
@@ -67,8 +67,8 @@ func replayArchive(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, cl
 	if err != nil {
 		return nil, err
 	}
-	r := &replayedRecoveryPoint{ReplayedContents: contents, manifest: &Manifest{
-		FormatVersion: formatInitial, Name: a.Name, CreatedAt: contents.Time, ClusterID: strconv.FormatUint(contents.ClusterID, 16),
+	r := &replayedRecoveryPoint{ReplayResult: contents, manifest: &Manifest{
+		FormatVersion: initialManifestFormat, Name: a.Name, CreatedAt: contents.Time, ClusterID: strconv.FormatUint(contents.ClusterID, 16),
 		Compression: contents.Compression, Encryption: contents.Encryption,
 	}}
 	if err := r.fillManifest(); err != nil {
@@ -87,7 +87,7 @@ func (r *replayedRecoveryPoint) fillManifest() error {
 	for i, k := range r.SelectedKeyspaces {
 		keys, bytes, err := r.KeyspaceSize(k.Position.Origin)
 		if err != nil {
-			return pitr.WrapContentsError(err)
+			return pitr.WrapReplayError(err)
 		}
 		if bytes += keys * snapshotRowOverheadBytes; i > 0 {
 			m.KeyspacesTar.KeyspaceCount++
@@ -102,13 +102,13 @@ func (r *replayedRecoveryPoint) fillManifest() error {
 
 // writeSnapshots writes the first selected keyspace to file, and the others to files in dir.
 func (r *replayedRecoveryPoint) writeSnapshots(ctx context.Context, file, dir string) (others []keyspaceTarEntry, err error) {
-	if err := checkFreeSpace(filepath.Dir(file), r.manifest.restoreSpaceBytes()); err != nil {
+	if err := checkFreeSpace(filepath.Dir(file), r.manifest.requiredRestoreSpaceBytes()); err != nil {
 		return nil, err
 	}
 	for i, k := range r.SelectedKeyspaces {
 		parts, err := r.ExportKeyspace(k.Position.Origin)
 		if err != nil {
-			return nil, pitr.WrapContentsError(err)
+			return nil, pitr.WrapReplayError(err)
 		}
 		if i > 0 {
 			name := k.Description.GetName()

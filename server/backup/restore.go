@@ -158,12 +158,12 @@ func (r *restorer) buildDataDir(ctx context.Context, file string, check etcdsnap
 	}
 	done.Revision = max(c.Revision, 1) + int64(r.opts.RevisionBump)
 	err = storage.Restore(ctx, r.opts.MemberConfig, storage.RestoreOptions{
-		SnapshotPath: file, HashCheck: etcdsnap.HashVerifiedByCaller, BumpRevision: r.opts.RevisionBump, AdditionalKeyspaces: toRestoredKeyspaces(r.extractedKeyspaces), MaxFeatureLevel: r.opts.MaxFeatureLevel,
+		SnapshotPath: file, HashCheck: etcdsnap.HashVerifiedByCaller, RevisionBumpAmount: r.opts.RevisionBump, AdditionalKeyspaces: toRestoredKeyspaces(r.extractedKeyspaces), MaxFeatureLevel: r.opts.MaxFeatureLevel,
 	})
 	if err != nil {
 		return r.withFailureReason(err)
 	}
-	return r.dirSwap.writeRestoreRecord(restoreRecord{Result: *done, Args: r.args, SnapshotFingerprint: r.snapshotFingerprint, InitialCounters: &counters})
+	return r.dirSwap.writeRestoreRecord(restoreRecord{Result: *done, Args: r.args, SnapshotFingerprint: r.snapshotFingerprint, InitialAuthAndLeaseSummary: &counters})
 }
 
 func (r *restorer) withFailureReason(err error) error {
@@ -204,7 +204,7 @@ func (r *restorer) prepareSnapshot(ctx context.Context) (string, *RestoreResult,
 	}
 	err = requireAgeIdentity(m, keys)
 	if err == nil {
-		err = checkFreeSpace(r.dirSwap.parentDir(), m.restoreSpaceBytes())
+		err = checkFreeSpace(r.dirSwap.parentDir(), m.requiredRestoreSpaceBytes())
 	}
 	if err == nil {
 		err = extractSnapshot(ctx, r.sourceStore, m, keys, r.dirSwap.snapshotPath)
@@ -227,7 +227,7 @@ func (r *restorer) fetchRawSnapshot(ctx context.Context) (string, error) {
 	}
 	defer func() { _ = source.Close() }() // a close error is harmless after only reading
 	r.snapshotFingerprint = snapshotFingerprint(source, size)
-	if err := checkFreeSpace(r.dirSwap.parentDir(), restoreSpaceBytes(size)); err != nil {
+	if err := checkFreeSpace(r.dirSwap.parentDir(), requiredRestoreSpaceBytes(size)); err != nil {
 		return "", err
 	}
 	if p, ok := r.sourceStore.LocalPath(r.opts.BackupName); ok {

@@ -13,7 +13,7 @@ import (
 
 // restoreSourceCheckTimeout limits the check, made when a completed restore is run again, of whether the
 // backup has changed since.
-const sourceCheckTimeout = 15 * time.Second
+const restoreSourceCheckTimeout = 15 * time.Second
 
 // handleRepeatedRestore handles a restore whose ID matches one that has already completed, by returning the
 // earlier result. It fails if the arguments or the backup differ from the earlier restore. It succeeds even
@@ -42,7 +42,7 @@ func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) 
 	if r.opts.RecoveryTarget.IsSet() || first.Result.Manifest == nil && first.SnapshotFingerprint == "" {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, sourceCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, restoreSourceCheckTimeout)
 	defer cancel()
 	if err := r.sourceStore.CheckAccess(ctx, false); err != nil {
 		return false, err

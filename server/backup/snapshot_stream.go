@@ -27,8 +27,8 @@ type snapshotStream struct {
 	sizeBytes int64
 
 	receiveChunk chunkReceiver
-	// unreadData is the unconsumed part of the last chunk.
-	unreadData []byte
+	// unreadChunkData is the unconsumed part of the last chunk.
+	unreadChunkData []byte
 	// remainingBytes is the number of database bytes not yet received.
 	remainingBytes int64
 	// hasher hashes the database bytes received so far.
@@ -86,7 +86,7 @@ func receiveSnapshot(header func() (metadata.MD, error), receive chunkReceiver, 
 
 // addChunk hashes a chunk and buffers it for Read.
 func (in *snapshotStream) addChunk(part []byte) error {
-	in.unreadData = part
+	in.unreadChunkData = part
 	n := min(int64(len(part)), in.remainingBytes)
 	in.remainingBytes -= n
 	in.hasher.Write(part[:n]) // this call never returns an error
@@ -102,7 +102,7 @@ func (in *snapshotStream) Read(b []byte) (int, error) {
 	if in.spoolFile != nil {
 		return in.spoolFile.Read(b)
 	}
-	for len(in.unreadData) == 0 {
+	for len(in.unreadChunkData) == 0 {
 		part, _, err := in.receiveChunk()
 		if errors.Is(err, io.EOF) {
 			if in.remainingBytes == 0 && bytes.Equal(in.hasher.Sum(nil), in.trailerSHA256) {
@@ -117,8 +117,8 @@ func (in *snapshotStream) Read(b []byte) (int, error) {
 			return 0, sourceMemberError{err}
 		}
 	}
-	n := copy(b, in.unreadData)
-	in.unreadData = in.unreadData[n:]
+	n := copy(b, in.unreadChunkData)
+	in.unreadChunkData = in.unreadChunkData[n:]
 	return n, nil
 }
 

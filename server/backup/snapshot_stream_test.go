@@ -307,7 +307,7 @@ func TestKeyspaceDeletedDuringBackup(t *testing.T) {
 	endpoint, client := startMember(t, 5)
 	dest := t.TempDir()
 	gone := (&relay{to: client, deletedKeyspace: "gone"}).serve(t)
-	if m := take(t, gone, "b", dest, nil); m.FormatVersion != formatInitial || len(listDir(t, filepath.Join(dest, "b"))) != 2 {
+	if m := take(t, gone, "b", dest, nil); m.FormatVersion != initialManifestFormat || len(listDir(t, filepath.Join(dest, "b"))) != 2 {
 		t.Errorf("the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "b")))
 	}
 	addKeyspace(t, endpoint, client, "a", 5)

@@ -258,7 +258,7 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 	}
 	var o backupObject
 	if err == nil {
-		o, err = t.uploadObject(ctx, snapshotFile, &eofCheckingReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
+		o, err = t.uploadObject(ctx, snapshotFile, &eofHookReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
 	_ = h.wait() // wait for the HashKV goroutine to exit; its error was handled above
@@ -353,7 +353,7 @@ func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reade
 		return t.writeChecksumFile(ctx, name, stored.sha256Hex())
 	}
 	// Leave a margin for zstd and age, which add at most 0.1%.
-	if err := t.dest.Put(ctx, name, &eofCheckingReader{stored, beforeVisible}, maxBytes+maxBytes/100+codec.CopyBufferBytes); err != nil {
+	if err := t.dest.Put(ctx, name, &eofHookReader{stored, beforeVisible}, maxBytes+maxBytes/100+codec.CopyBufferBytes); err != nil {
 		return backupObject{}, err
 	}
 	t.opts.Logger.Info("stored", "object", name, "bytes", stored.bytesRead)

@@ -131,7 +131,7 @@ func connect(t *testing.T, m ClusterConnection) *clientv3.Client {
 // creates a standalone cluster.
 func TestTenantBacksUpItsKeyspace(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		l := startMultiTenantCluster(t, engine, 1)
 		if _, err := connect(t, l.asOwner()).Put(t.Context(), "of the owner", "a"); err != nil {
 			t.Fatal(err)
@@ -152,7 +152,7 @@ func TestTenantBacksUpItsKeyspace(t *testing.T) {
 				m.User, m.Password = "root", "secret"
 			}
 			b := take(t, "", name, dest, func(o *TakeOptions) { o.Connection, o.VerificationMethod = m, VerifyByRestoreTest })
-			if b.FormatVersion != formatInitial || b.KeyCount != 20 || b.Revision != 31 || b.CompactRevision != 9 || b.KVHash == 0 {
+			if b.FormatVersion != initialManifestFormat || b.KeyCount != 20 || b.Revision != 31 || b.CompactRevision != 9 || b.KVHash == 0 {
 				t.Errorf("%s: the manifest is %+v", name, b)
 			}
 			o := restoreOptions(name, dest, filepath.Join(t.TempDir(), "data"))

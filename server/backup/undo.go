@@ -27,10 +27,10 @@ func UndoRestore(dir, restoreID string) (notice string, err error) {
 	if err := s.undoRestore(); err != nil {
 		return "", err
 	}
-	if notice, err = s.describeKeptData(); err != nil || notice != "" {
+	if notice, err = s.describeRetainedRestoredDir(); err != nil || notice != "" {
 		return notice, err
 	}
-	return s.describeForeignFiles(), nil
+	return s.describeRetainedUserFiles(), nil
 }
 
 // FinishRestore deletes the data directory that the restore with the given ID replaced, after which
@@ -45,7 +45,7 @@ func FinishRestore(dir, restoreID string) (notice string, err error) {
 	if err := s.finishRestore(); err != nil {
 		return "", err
 	}
-	return s.describeForeignFiles(), nil
+	return s.describeRetainedUserFiles(), nil
 }
 
 func newDataDirSwapForID(dir, restoreID string) (*dataDirSwap, error) {
@@ -78,7 +78,7 @@ func (s *dataDirSwap) undoRestore() error {
 	if err := s.removeWorkDir(); err != nil {
 		return err
 	}
-	return s.removeRestoredDirIfUnused()
+	return s.removeRestoredDirIfUnmodified()
 }
 
 // moveRestoredDirAside renames the restored data directory to s.retainedAfterUndoDir, so that the previous
@@ -89,34 +89,34 @@ func (s *dataDirSwap) moveRestoredDirAside() error {
 		return err
 	}
 	defer func() { _ = lock.Close() }() // if Close fails, the lock is released when the process exits
-	return s.renameDir(s.dataDir, s.keptRestoredDir)
+	return s.renameDir(s.dataDir, s.retainedAfterUndoDir)
 }
 
 // removeRestoredDirIfUnmodified deletes the restored data directory during an undo, unless clients have
 // written to it. Checking for writes could crash the process if the directory is corrupt or very large, so
 // this must run after the previous data directory has been moved back.
-func (s *dataDirSwap) removeRestoredDirIfUnused() error {
-	record, err := s.readRestoreRecord(s.keptRestoredDir)
+func (s *dataDirSwap) removeRestoredDirIfUnmodified() error {
+	record, err := s.readRestoreRecord(s.retainedAfterUndoDir)
 	if err != nil {
 		return err
 	}
-	if record != nil && !mayHaveClientWrites(s.keptRestoredDir, record) {
-		if err := s.renameDir(s.keptRestoredDir, s.undoneRestoreDir); err != nil {
+	if record != nil && !mayHaveClientWrites(s.retainedAfterUndoDir, record) {
+		if err := s.renameDir(s.retainedAfterUndoDir, s.discardedAfterUndoDir); err != nil {
 			return err
 		}
 	}
-	return s.removeDirIfRestored(s.undoneRestoreDir)
+	return s.removeDirIfCreatedByRestore(s.discardedAfterUndoDir)
 }
 
 // describeRetainedRestoredDir returns a message that tells the user where "backup undo" retained the restored
 // data directory and how to delete it. It returns "" if no directory was retained.
-func (s *dataDirSwap) describeKeptData() (string, error) {
-	record, err := s.readRestoreRecord(s.keptRestoredDir)
+func (s *dataDirSwap) describeRetainedRestoredDir() (string, error) {
+	record, err := s.readRestoreRecord(s.retainedAfterUndoDir)
 	if err != nil || record == nil {
 		return "", err
 	}
 	var bytes int64
-	err = filepath.WalkDir(s.keptRestoredDir, func(_ string, d fs.DirEntry, err error) error {
+	err = filepath.WalkDir(s.retainedAfterUndoDir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
@@ -137,15 +137,15 @@ func (s *dataDirSwap) describeKeptData() (string, error) {
 	if !old { // without a previous data directory, "backup finish" refuses to delete this one, so do not suggest it
 		advice = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
-	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.keptRestoredDir, humanize.IBytes(uint64(bytes)), advice), nil
+	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.retainedAfterUndoDir, humanize.IBytes(uint64(bytes)), advice), nil
 }
 
 // describeRetainedUserFiles returns a message that lists the user's files that prevented an old data
 // directory from being deleted, or "" if there are none.
-func (s *dataDirSwap) describeForeignFiles() string {
-	for _, dir := range []string{s.discardedDataDir, s.undoneRestoreDir} {
+func (s *dataDirSwap) describeRetainedUserFiles() string {
+	for _, dir := range []string{s.discardedDataDir, s.discardedAfterUndoDir} {
 		owned, foreign, err := s.splitEntriesByOwner(dir)
-		if err == nil && len(foreign) > 0 && (slices.Contains(owned, s.replacedMarkerName()) || slices.Contains(owned, restoreRecordFile)) {
+		if err == nil && len(foreign) > 0 && (slices.Contains(owned, s.replacedDirMarkerName()) || slices.Contains(owned, restoreRecordFile)) {
 			return fmt.Sprintf("%s was not deleted because it contains files that do not belong to MetaStore: %s; delete it when you no longer need them", dir, strings.Join(foreign, ", "))
 		}
 	}
@@ -154,28 +154,28 @@ func (s *dataDirSwap) describeForeignFiles() string {
 
 // removeDirRetainedByUndo deletes the restored data directory that "backup undo" retained because clients may
 // have written to it.
-func (s *dataDirSwap) finishUndoneRestore() error {
+func (s *dataDirSwap) removeDirRetainedByUndo() error {
 	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
 		return err
 	}
-	record, err := s.readRestoreRecord(s.keptRestoredDir)
+	record, err := s.readRestoreRecord(s.retainedAfterUndoDir)
 	if err != nil {
 		return err
 	}
 	if exists && record != nil {
-		if err := s.renameDir(s.keptRestoredDir, s.undoneRestoreDir); err != nil {
+		if err := s.renameDir(s.retainedAfterUndoDir, s.discardedAfterUndoDir); err != nil {
 			return err
 		}
 	}
-	deletionStarted, err := s.dirExists(s.undoneRestoreDir)
+	deletionStarted, err := s.dirExists(s.discardedAfterUndoDir)
 	if err != nil {
 		return err
 	}
 	if !deletionStarted || !exists {
 		return failure.Errorf(failure.Failed, "data directory %s was not created by restore %s; nothing was deleted", s.dataDir, s.restoreID)
 	}
-	return s.removeDirIfRestored(s.undoneRestoreDir)
+	return s.removeDirIfCreatedByRestore(s.discardedAfterUndoDir)
 }
 
 func (s *dataDirSwap) finishRestore() error {
@@ -184,7 +184,7 @@ func (s *dataDirSwap) finishRestore() error {
 		return err
 	}
 	if record == nil {
-		return s.finishUndoneRestore()
+		return s.removeDirRetainedByUndo()
 	}
 	before, err := s.hasPreviousDataDir()
 	if err != nil {
@@ -197,10 +197,10 @@ func (s *dataDirSwap) finishRestore() error {
 	}
 	_, isDir, err := s.listDir(s.discardedDataDir)
 	if isDir && record.ReplacedDataDir && record.Args == nil { // older versions did not mark the replaced directory, so add the marker file that the deletion requires
-		err = s.createMarkerFile(s.discardedDataDir, s.replacedMarkerName())
+		err = s.createMarkerFile(s.discardedDataDir, s.replacedDirMarkerName())
 	}
 	if err == nil {
-		err = s.removeDirIfMarked(s.discardedDataDir, s.replacedMarkerName())
+		err = s.removeDirIfHasMarkerFile(s.discardedDataDir, s.replacedDirMarkerName())
 	}
 	if err != nil {
 		return err
@@ -212,7 +212,7 @@ func (s *dataDirSwap) finishRestore() error {
 // revisions, modified users or roles, or more leases, or it cannot be read.
 func mayHaveClientWrites(dir string, record *restoreRecord) bool {
 	var authRevision uint64
-	r, err := check.Run(check.Options{DataDir: dir, OnStateVerified: func(m *state.Machine) error {
+	r, err := check.Run(check.Options{DataDir: dir, OnCheckPassed: func(m *state.Machine) error {
 		authRevision = m.Auth().Revision()
 		return nil
 	}})
@@ -222,7 +222,7 @@ func mayHaveClientWrites(dir string, record *restoreRecord) bool {
 	case !r.Bootstrapped:
 		return false
 	}
-	if c := record.InitialCounters; c != nil && (authRevision > max(c.AuthRevision, 1) || r.AuthEnabled != c.AuthEnabled || r.LeaseCount > c.LeaseCount) {
+	if c := record.InitialAuthAndLeaseSummary; c != nil && (authRevision > max(c.AuthRevision, 1) || r.AuthEnabled != c.AuthEnabled || r.LeaseCount > c.LeaseCount) {
 		return true
 	}
 	for _, k := range r.Keyspaces {

@@ -180,7 +180,7 @@ func (v *backupVerifier) runRestoreTest(ctx context.Context) error {
 	if err := requireAgeIdentity(v.manifest, v.ageIdentities); err != nil {
 		return err
 	}
-	if err := checkFreeSpace(v.scratch.path, v.manifest.restoreSpaceBytes()); err != nil {
+	if err := checkFreeSpace(v.scratch.path, v.manifest.requiredRestoreSpaceBytes()); err != nil {
 		return err
 	}
 	file := filepath.Join(v.scratch.path, snapshotFile)
@@ -250,12 +250,12 @@ func extractSnapshot(ctx context.Context, s destination.Store, m *Manifest, keys
 	return errors.Join(err, f.Close())
 }
 
-// restoreSpaceBytes returns the disk space that a restore needs: the snapshot size once for the snapshot file
+// requiredRestoreSpaceBytes returns the disk space that a restore needs: the snapshot size once for the snapshot file
 // and once for the data directory, plus a margin.
-func restoreSpaceBytes(snapshotBytes int64) int64 { return 2*snapshotBytes + 64<<20 }
+func requiredRestoreSpaceBytes(snapshotBytes int64) int64 { return 2*snapshotBytes + 64<<20 }
 
-func (m *Manifest) restoreSpaceBytes() int64 {
-	return restoreSpaceBytes(m.SnapshotBytes + m.KeyspacesTar.TarBytes)
+func (m *Manifest) requiredRestoreSpaceBytes() int64 {
+	return requiredRestoreSpaceBytes(m.SnapshotBytes + m.KeyspacesTar.TarBytes)
 }
 
 // checkSnapshotMatchesManifest returns an error if the revision, compact revision, Raft index or term of an extracted

@@ -87,9 +87,9 @@ func (n *Node) recordPeerRequest(id uint64, urls []string) {
 	}
 }
 
-// checkPeersSeenDuringStartup waits until this member knows the current membership, and then calls
+// checkForUnknownPeersAfterCatchUp waits until this member knows the current membership, and then calls
 // stopIfPeerUnknown for each peer that has sent a request in the meantime.
-func (n *Node) checkPeersSeenDuringStartup(ctx context.Context) {
+func (n *Node) checkForUnknownPeersAfterCatchUp(ctx context.Context) {
 	select {
 	case <-n.firstGroupDriver.CaughtUp():
 	case <-ctx.Done():
@@ -110,7 +110,7 @@ func (n *Node) stopIfPeerUnknown(id uint64) {
 	var dataLossErr error
 	err := n.dataDir.UpdateMetadata(func(marker *datadir.MemberMetadata) error {
 		m := n.firstGroupDriver.Machine()
-		if _, known := m.Member(id); !marker.BootstrappedAlone || known || m.IsMemberRemoved(id) || len(m.Members()) > 1 {
+		if _, known := m.Member(id); !marker.BootstrappedAsSingleMember || known || m.IsMemberRemoved(id) || len(m.Members()) > 1 {
 			return nil // Nothing indicates that this member has lost its data. In particular, a removed peer may have sent its request before its removal.
 		}
 		if !marker.IsInitialized {
@@ -138,15 +138,15 @@ func bootstrappedTwiceError(c *config.Config, m datadir.MemberMetadata) error {
 		c.DataDir, m.MemberID, m.UnknownPeerID)
 }
 
-// joinRaftWhenSafe runs on a member's first start in a new cluster. It lets the member participate in Raft
+// joinRaftAfterDataLossCheck runs on a member's first start in a new cluster. It lets the member participate in Raft
 // once it is clear that the member has not run before, and stops the member if it has run before and lost its
 // data.
-func (n *Node) joinRaftWhenSafe(ctx context.Context, dialer peer.Dialer) {
+func (n *Node) joinRaftAfterDataLossCheck(ctx context.Context, dialer peer.Dialer) {
 	term, err := uint64(0), error(nil)
 	if len(n.bootstrapIdentity.InitialMembers) == 1 {
 		n.waitForPeerRequests(ctx)
 	} else {
-		term, err = n.runFirstStartCheck(ctx, dialer)
+		term, err = n.waitUntilPeersConfirmFirstStart(ctx, dialer)
 	}
 	if ctx.Err() != nil {
 		return
@@ -176,37 +176,37 @@ func (n *Node) markDataDirInitialized(noVoteTerm uint64) error {
 		if err := n.firstGroupDriver.Err(); err != nil {
 			return err
 		}
-		m.NoVoteThroughTerm = noVoteTerm
+		m.LastNonVotingTerm = noVoteTerm
 		return n.storage.MarkInitialized(m)
 	})
 }
 
-// firstStartCheck asks the other members whether this member has started before.
-type firstStartCheck struct {
+// priorStartChecker asks the other members whether this member has started before.
+type priorStartChecker struct {
 	node             *Node
 	dialer           peer.Dialer
 	admissionDecider *admission.Decider
 	// peerURLsByID holds the peer URLs of all members known so far, by member ID.
-	peerURLsByID          map[uint64][]string
-	hasPendingRequestByID map[uint64]bool
-	replyCh               chan firstStartReply
+	peerURLsByID              map[uint64][]string
+	requestInFlightByMemberID map[uint64]bool
+	replyCh                   chan peerClusterInfoReply
 	// lastErrByMemberID holds the error of the latest request to each member, or nil if it responded.
 	lastErrByMemberID map[uint64]error
 	requestsWG        sync.WaitGroup
 }
 
-type firstStartReply struct {
+type peerClusterInfoReply struct {
 	memberID    uint64
 	clusterInfo peer.ClusterInfo
 	err         error
 }
 
-// runFirstStartCheck polls the other members until enough of them confirm that this member has not started
+// waitUntilPeersConfirmFirstStart polls the other members until enough of them confirm that this member has not started
 // before, which makes it safe to participate in Raft. It returns the highest Raft term that they reported.
-func (n *Node) runFirstStartCheck(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
-	q := firstStartCheck{
+func (n *Node) waitUntilPeersConfirmFirstStart(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
+	q := priorStartChecker{
 		node: n, dialer: dialer, admissionDecider: admission.NewDecider(len(n.bootstrapIdentity.InitialMembers)),
-		peerURLsByID: map[uint64][]string{}, hasPendingRequestByID: map[uint64]bool{}, replyCh: make(chan firstStartReply), lastErrByMemberID: map[uint64]error{},
+		peerURLsByID: map[uint64][]string{}, requestInFlightByMemberID: map[uint64]bool{}, replyCh: make(chan peerClusterInfoReply), lastErrByMemberID: map[uint64]error{},
 	}
 	for _, m := range n.bootstrapIdentity.InitialMembers {
 		q.addPeerURLs(m.ID, m.PeerURLs)
@@ -237,7 +237,7 @@ func (n *Node) runFirstStartCheck(ctx context.Context, dialer peer.Dialer) (term
 
 // addPeerURLs records a member's peer URLs. New URLs go first, so that a member whose address has changed is
 // tried at its newest address first.
-func (q *firstStartCheck) addPeerURLs(id uint64, urls []string) {
+func (q *priorStartChecker) addPeerURLs(id uint64, urls []string) {
 	for _, u := range urls {
 		if !slices.Contains(q.peerURLsByID[id], u) {
 			q.peerURLsByID[id] = append([]string{u}, q.peerURLsByID[id]...)
@@ -247,17 +247,17 @@ func (q *firstStartCheck) addPeerURLs(id uint64, urls []string) {
 
 // pollPeers requests the cluster information from every other member, unless an earlier request to that
 // member is still in flight.
-func (q *firstStartCheck) pollPeers(ctx context.Context) {
+func (q *priorStartChecker) pollPeers(ctx context.Context) {
 	for id, urls := range q.node.seenPeers.copyPeerURLsByID() {
 		q.addPeerURLs(id, urls)
 	}
 	for id, urls := range q.peerURLsByID {
-		if id == q.node.bootstrapIdentity.MemberID || q.hasPendingRequestByID[id] {
+		if id == q.node.bootstrapIdentity.MemberID || q.requestInFlightByMemberID[id] {
 			continue
 		}
-		q.hasPendingRequestByID[id] = true
+		q.requestInFlightByMemberID[id] = true
 		q.requestsWG.Go(func() {
-			r := firstStartReply{memberID: id}
+			r := peerClusterInfoReply{memberID: id}
 			r.clusterInfo, r.err = peer.FetchCluster(ctx, q.dialer, urls)
 			select {
 			case q.replyCh <- r:
@@ -268,8 +268,8 @@ func (q *firstStartCheck) pollPeers(ctx context.Context) {
 }
 
 // handleReply processes one peer's reply and reports whether this member may now participate in Raft.
-func (q *firstStartCheck) handleReply(r firstStartReply) (done bool, err error) {
-	q.hasPendingRequestByID[r.memberID] = false
+func (q *priorStartChecker) handleReply(r peerClusterInfoReply) (done bool, err error) {
+	q.requestInFlightByMemberID[r.memberID] = false
 	if errors.Is(r.err, peer.ErrVersionTooOld) {
 		return false, &exit.Error{Code: exit.VersionTooOld, Err: r.err}
 	}
@@ -293,7 +293,7 @@ func (q *firstStartCheck) handleReply(r firstStartReply) (done bool, err error) 
 
 // recordResponse validates a peer's response and passes it to admissionDecider, which decides whether this
 // member may participate in Raft. from is the ID of the member that the request was sent to.
-func (q *firstStartCheck) recordResponse(from uint64, info peer.ClusterInfo) error {
+func (q *priorStartChecker) recordResponse(from uint64, info peer.ClusterInfo) error {
 	clusterID, self := q.node.bootstrapIdentity.ClusterID, strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
 	// Restoring a cluster from a snapshot changes its ID, but the ID still has a part that depends only on
 	// --initial-cluster and --initial-cluster-token. Compare only that part, so that a restored peer is
@@ -325,7 +325,7 @@ func (q *firstStartCheck) recordResponse(from uint64, info peer.ClusterInfo) err
 }
 
 // logUnresponsivePeers logs which members have not responded, and why.
-func (q *firstStartCheck) logUnresponsivePeers() {
+func (q *priorStartChecker) logUnresponsivePeers() {
 	var missing []string
 	for id, urls := range q.peerURLsByID {
 		err, polled := q.lastErrByMemberID[id]

@@ -281,7 +281,7 @@ func TestEmptyMemberIsANewIncarnation(t *testing.T) {
 	stopAndWipe(t, first)
 	second := startReady(t, c)[0]
 	stopAndWipe(t, second)
-	if i := first.dataDir.Metadata().Incarnation(); i == second.dataDir.Metadata().Incarnation() {
+	if i := first.dataDir.Metadata().IncarnationID(); i == second.dataDir.Metadata().IncarnationID() {
 		t.Errorf("the member proposes as %x again", i)
 	}
 }

@@ -18,9 +18,9 @@ const (
 	// maxCompactionCheckInterval is the longest time that auto compaction waits before it checks again
 	// whether any keyspace is due for compaction.
 	maxCompactionCheckInterval = time.Minute
-	// maxCompactionPeriod is the maximum time between two automatic compactions of a keyspace, as in etcd.
+	// maxAutoCompactionInterval is the maximum time between two automatic compactions of a keyspace, as in etcd.
 	// Compactions are spaced out because each one scans all rows of the keyspace.
-	maxCompactionPeriod = time.Hour
+	maxAutoCompactionInterval = time.Hour
 )
 
 // runAutoCompaction periodically compacts the keyspaces of all Raft groups that this member leads. For the
@@ -46,13 +46,13 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 			id := k.Keyspace().ID()
 			r := history[id]
 			if r == nil {
-				r = &revisionHistory{nextCheckAt: now.Add(c.SampleInterval())}
+				r = &revisionHistory{nextCheckAt: now.Add(c.RevisionSampleInterval())}
 			}
 			// Check a keyspace slightly early if its check is almost due. This batches the checks, so that
 			// the loop wakes up less often with thousands of keyspaces.
-			if seen[id] = r; now.Add(c.SampleInterval() / 10).After(r.nextCheckAt) {
+			if seen[id] = r; now.Add(c.RevisionSampleInterval() / 10).After(r.nextCheckAt) {
 				n.compactIfDue(ctx, k, c, r)
-				r.nextCheckAt = now.Add(c.SampleInterval())
+				r.nextCheckAt = now.Add(c.RevisionSampleInterval())
 			}
 			wait = min(wait, r.nextCheckAt.Sub(now))
 		}
@@ -84,9 +84,9 @@ func (n *Node) compactIfDue(ctx context.Context, k keyspaceView, c config.Compac
 	now, rev := time.Now(), k.Keyspace().KV().Rev()
 	target := rev - c.RetainedRevisions
 	if c.RetainedRevisions == 0 {
-		target = r.recordAndGetPastRevision(now, rev, c.RetentionPeriod)
+		target = r.sampleAndFindCompactionRev(now, rev, c.RetentionPeriod)
 	}
-	if target > 0 && now.Sub(r.lastCompactionAt) >= min(c.RetentionPeriod, maxCompactionPeriod) && k.Status().IsLeader() {
+	if target > 0 && now.Sub(r.lastCompactionAt) >= min(c.RetentionPeriod, maxAutoCompactionInterval) && k.Status().IsLeader() {
 		if n.proposeCompaction(ctx, k, target) {
 			r.lastCompactionAt = now
 		}
@@ -127,9 +127,9 @@ type revisionHistory struct {
 	sampledRevisions              []int64
 }
 
-// recordAndGetPastRevision records the current revision and returns the revision that was current one period ago, or
+// sampleAndFindCompactionRev records the current revision and returns the revision that was current one period ago, or
 // 0 if the history is still too short.
-func (r *revisionHistory) recordAndGetPastRevision(now time.Time, rev int64, period time.Duration) int64 {
+func (r *revisionHistory) sampleAndFindCompactionRev(now time.Time, rev int64, period time.Duration) int64 {
 	if n := len(r.sampledRevisions); n == 0 || r.sampledRevisions[n-1] != rev {
 		r.sampleTimes, r.sampledRevisions = append(r.sampleTimes, now), append(r.sampledRevisions, rev)
 	}

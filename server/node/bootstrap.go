@@ -53,21 +53,21 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 		if err := n.storage.ForceNewCluster(); err != nil {
 			return err
 		}
-		m.ForceNewClusterPending, m.BootstrappedAlone, m.UnknownPeerID = false, false, ""
+		m.ForceNewClusterPending, m.BootstrappedAsSingleMember, m.UnknownPeerID = false, false, ""
 	}
 	if token := n.cfg.ForceNewClusterToken; token != "" && ready && m.StartCount == 0 {
 		n.cfg.Logger.Warn("--force-new-cluster-once has no effect on the first start of a data directory; to force a new cluster from "+
 			"this member, restart it with a different value", "word", token)
 	}
 	m.ForceNewClusterToken = cmp.Or(n.cfg.ForceNewClusterToken, m.ForceNewClusterToken)
-	if err := n.defragmentSingleGroup(); err != nil {
+	if err := n.defragmentSingleGroupAtStartup(); err != nil {
 		return err
 	}
 	if m.RandomEpoch == 0 { // The data directory is new, was restored, or was written by an older version.
 		m.RandomEpoch = rand.Uint32()
 	}
 	if ready {
-		if err := n.dataDir.RenewEtcdDBPlaceholder(&m, false); err != nil {
+		if err := n.dataDir.RotateEtcdDBPlaceholderID(&m, false); err != nil {
 			return err
 		}
 	}
@@ -91,7 +91,7 @@ func (n *Node) initializeDataDir(ctx context.Context, dialer peer.Dialer) error 
 	m := datadir.MemberMetadata{
 		FeatureLevel: int(max(state.FeatureLevelInitial, id.FeatureLevel)), StorageEngine: n.cfg.StorageEngine, InitialClusterToken: n.cfg.ClusterToken(),
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		BootstrappedAlone: len(id.InitialMembers) == 1, ClusterStartUnixMillis: id.ClusterStartUnixMillis, InitialLevel: id.InitialLevel,
+		BootstrappedAsSingleMember: len(id.InitialMembers) == 1, ClusterStartUnixMillis: id.ClusterStartUnixMillis, InitialFeatureLevel: id.InitialFeatureLevel,
 	}
 	if id.InitialMembers != nil {
 		m.ClusterStartUnixMillis = time.Now().UnixMilli()
@@ -103,7 +103,7 @@ func (n *Node) initializeDataDir(ctx context.Context, dialer peer.Dialer) error 
 		return err
 	}
 	if id.InitialMembers != nil {
-		// A member of a new cluster must first confirm that it has not run before. joinRaftWhenSafe does that
+		// A member of a new cluster must first confirm that it has not run before. joinRaftAfterDataLossCheck does that
 		// later, and then marks the data directory as initialized.
 		n.bootstrapIdentity = &id
 		return n.storage.Bootstrap(id)

@@ -46,7 +46,7 @@ func hashDir(t *testing.T, dir string) string {
 
 // checkDir runs `metastore check` on a data directory, and returns all the data that the check has read.
 func checkDir(dir string) (found content, err error) {
-	_, err = check.Run(check.Options{DataDir: dir, OnStateVerified: func(m *state.Machine) (err error) {
+	_, err = check.Run(check.Options{DataDir: dir, OnCheckPassed: func(m *state.Machine) (err error) {
 		found, err = contentOf(m)
 		return err
 	}})

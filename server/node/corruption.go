@@ -9,9 +9,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-func (n *Node) newCorruptionCheck(k keyspaceView, unresponsive corruption.UnresponsivePeers) *corruption.Checker {
+func (n *Node) newCorruptionCheck(k keyspaceView, unresponsivePeers corruption.UnresponsivePeers) *corruption.Checker {
 	return corruption.New(corruption.Options{
-		LocalMemberID: n.firstGroupDriver.Status().ID, View: k, Peers: n.peerTransport, UnresponsivePeers: unresponsive, RequestTimeout: n.cfg.RequestTimeout(), Logger: n.keyspaceLogger(k),
+		LocalMemberID: n.firstGroupDriver.Status().ID, View: k, Peers: n.peerTransport, UnresponsivePeers: unresponsivePeers, RequestTimeout: n.cfg.RequestTimeout(), Logger: n.keyspaceLogger(k),
 	})
 }
 
@@ -25,7 +25,7 @@ func (n *Node) needsInitialCorruptCheck() bool {
 // runInitialCorruptCheck compares this member's data with its peers' before the member joins Raft, if the
 // feature gate is enabled and the member has data. Peers that do not respond are recorded in
 // unresponsivePeers, so that later checks need not wait for them again.
-func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsive corruption.UnresponsivePeers) error {
+func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsivePeers corruption.UnresponsivePeers) error {
 	if !n.needsInitialCorruptCheck() {
 		return nil
 	}
@@ -35,17 +35,17 @@ func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsive corrupti
 	}
 	n.peerTransport.SetPeers(urls)
 	for _, k := range n.readyKeyspaces() {
-		if err := n.newCorruptionCheck(k, unresponsive).RunInitialCheck(ctx); err != nil {
+		if err := n.newCorruptionCheck(k, unresponsivePeers).RunInitialCheck(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// runInitialCorruptCheckForGroups runs the initial corruption check on the keyspaces of all Raft groups
+// runInitialCorruptCheckOnOtherGroups runs the initial corruption check on the keyspaces of all Raft groups
 // except the first, before clients are served. Unlike the first group, these groups are checked while they
 // are already running, because they cannot query peers until they are started.
-func (n *Node) runInitialCorruptCheckForGroups(ctx context.Context, unresponsive corruption.UnresponsivePeers) error {
+func (n *Node) runInitialCorruptCheckOnOtherGroups(ctx context.Context, unresponsivePeers corruption.UnresponsivePeers) error {
 	if !n.needsInitialCorruptCheck() {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (n *Node) runInitialCorruptCheckForGroups(ctx context.Context, unresponsive
 		if k.Keyspace().Group() == state.FirstGroup {
 			continue
 		}
-		if err := n.newCorruptionCheck(k, unresponsive).RunInitialCheck(ctx); err != nil {
+		if err := n.newCorruptionCheck(k, unresponsivePeers).RunInitialCheck(ctx); err != nil {
 			return err
 		}
 	}

@@ -28,18 +28,18 @@ func (b rpcBackend) Defragment() error {
 	return errors.Join(errs...)
 }
 
-// defragmentSingleGroup runs the optional defragmentation at startup, before the member joins Raft. It does
+// defragmentSingleGroupAtStartup runs the optional defragmentation at startup, before the member joins Raft. It does
 // nothing if the member has several Raft groups.
-func (n *Node) defragmentSingleGroup() error {
+func (n *Node) defragmentSingleGroupAtStartup() error {
 	if len(n.initialStateMachine.AdditionalGroups()) > 0 {
-		return nil // A member with several Raft groups is defragmented later, by defragmentAllGroups.
+		return nil // A member with several Raft groups is defragmented later, by defragmentAllGroupsAtStartup.
 	}
 	return n.defragmentIfAboveThreshold(n.initialStateMachine.Size(), n.initialStateMachine.Defragment)
 }
 
-// defragmentAllGroups runs the optional defragmentation at startup for a member with several Raft groups. It
+// defragmentAllGroupsAtStartup runs the optional defragmentation at startup for a member with several Raft groups. It
 // needs all groups to be open, so it runs after Raft has started.
-func (n *Node) defragmentAllGroups() error {
+func (n *Node) defragmentAllGroupsAtStartup() error {
 	if len(n.additionalGroupDrivers()) == 0 {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (n *Node) defragmentAllGroups() error {
 
 // defragmentIfAboveThreshold calls the given defragmentation functions if the storage has at least
 // StartupDefragThresholdMB of unused space.
-func (n *Node) defragmentIfAboveThreshold(size engine.SpaceUsage, all ...func() error) error {
+func (n *Node) defragmentIfAboveThreshold(size engine.SpaceUsage, defragFuncs ...func() error) error {
 	if n.cfg.StartupDefragThresholdMB == 0 {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (n *Node) defragmentIfAboveThreshold(size engine.SpaceUsage, all ...func() 
 		return nil
 	}
 	n.cfg.Logger.Info("defragmenting", attrs...)
-	for _, defragment := range all {
+	for _, defragment := range defragFuncs {
 		switch err := defragment(); {
 		case errors.Is(err, engine.ErrNoSpace):
 			n.cfg.Logger.Warn("skipped defragmentation: not enough free disk space", "error", err)

@@ -150,7 +150,7 @@ func record(t *testing.T, m *state.Machine, rev int64, removed []uint64) golden 
 		}
 		g.Retired = append(g.Retired, retired)
 	}
-	g.DeletedAt = m.LastRevOfDeletedName("deleted")
+	g.DeletedAt = m.LastRevOfDeletedKeyspace("deleted")
 	return g
 }
 
@@ -460,7 +460,7 @@ func TestWriteGolden(t *testing.T) {
 // reports a different hash for the compacted revision.
 func recordAfterRestart(t *testing.T, dir string, removed []uint64) (g golden) {
 	t.Helper()
-	r, err := check.Run(check.Options{DataDir: dir, OnStateVerified: func(m *state.Machine) error {
+	r, err := check.Run(check.Options{DataDir: dir, OnCheckPassed: func(m *state.Machine) error {
 		g = record(t, m, 0, removed)
 		return nil
 	}})

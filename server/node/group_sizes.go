@@ -16,7 +16,7 @@ import (
 //
 // The quota, alarms, the Status RPC and metrics need the size of all of a member's data, but they query only
 // the first group's engine.
-type groupEngine struct {
+type sizeAggregatingEngine struct {
 	engine.Engine
 	// listAdditionalGroups returns the drivers of the other Raft groups. It is nil except in the first
 	// group's engine.
@@ -25,20 +25,20 @@ type groupEngine struct {
 	rowBytes atomic.Int64
 }
 
-type groupEngineOpener struct {
+type sizeAggregatingEngineOpener struct {
 	engine.Opener
 	listAdditionalGroups func() []*driver.Driver
 }
 
-func (o groupEngineOpener) Open(dir string) (engine.Engine, error) {
+func (o sizeAggregatingEngineOpener) Open(dir string) (engine.Engine, error) {
 	e, err := o.Opener.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	return &groupEngine{Engine: e, listAdditionalGroups: o.listAdditionalGroups}, nil
+	return &sizeAggregatingEngine{Engine: e, listAdditionalGroups: o.listAdditionalGroups}, nil
 }
 
-func (e *groupEngine) Size(rowBytes int64) engine.SpaceUsage {
+func (e *sizeAggregatingEngine) Size(rowBytes int64) engine.SpaceUsage {
 	e.rowBytes.Store(rowBytes)
 	size := e.Engine.Size(rowBytes)
 	if e.listAdditionalGroups != nil {
@@ -52,11 +52,11 @@ func (e *groupEngine) Size(rowBytes int64) engine.SpaceUsage {
 // addEngineSizes returns the combined space usage of two storage engines. For on-disk engines, the limit on
 // unused space is the smaller of the two limits rather than their sum, because the engines share one volume.
 func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
-	sum := engine.SpaceUsage{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, AllowedUnusedBytes: a.AllowedUnusedBytes + b.AllowedUnusedBytes}
+	sum := engine.SpaceUsage{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, QuotaExemptUnusedBytes: a.QuotaExemptUnusedBytes + b.QuotaExemptUnusedBytes}
 	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) {
 		// Both sizes are nonzero here. An engine that is closing reports zeros, which would wrongly become
 		// the minimum.
-		sum.AllowedUnusedBytes = min(a.AllowedUnusedBytes, b.AllowedUnusedBytes)
+		sum.QuotaExemptUnusedBytes = min(a.QuotaExemptUnusedBytes, b.QuotaExemptUnusedBytes)
 	}
 	return sum
 }
@@ -64,7 +64,7 @@ func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
 // wrapEngineOpener wraps the opener of a Raft group's storage engine, so that detected corruption stops the
 // member and the first group's engine reports the combined size of all groups.
 func (n *Node) wrapEngineOpener(id state.GroupID, base engine.Opener) engine.Opener {
-	o := groupEngineOpener{Opener: engine.WithCorruptionReporting(base, n.onDataCorruption)}
+	o := sizeAggregatingEngineOpener{Opener: engine.WithCorruptionReporting(base, n.onDataCorruption)}
 	if id == state.FirstGroup {
 		o.listAdditionalGroups = n.additionalGroupDrivers
 	}
@@ -113,7 +113,7 @@ func totalRowBytes(all []groupSize) (n int64) {
 
 func measureGroupSize(h *driver.Driver) groupSize {
 	m := h.Machine()
-	e := m.Options().Engine.(*groupEngine)
+	e := m.Options().Engine.(*sizeAggregatingEngine)
 	m.Size() // This call is made only for its side effect of updating e.rowBytes.
 	rows := e.rowBytes.Load()
 	return groupSize{e.Engine.Size(rows), rows, h}

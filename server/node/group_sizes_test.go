@@ -15,15 +15,15 @@ import (
 )
 
 func TestAddSizes(t *testing.T) {
-	a, b := engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, AllowedUnusedBytes: 30}, engine.SpaceUsage{TotalBytes: 10, UsedBytes: 7, AllowedUnusedBytes: 20}
+	a, b := engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 30}, engine.SpaceUsage{TotalBytes: 10, UsedBytes: 7, QuotaExemptUnusedBytes: 20}
 	for _, c := range []struct {
 		name     string
 		b        engine.SpaceUsage
 		inMemory bool
 		want     engine.SpaceUsage
 	}{
-		{"in memory, each has spare room", b, true, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 57, AllowedUnusedBytes: 50}},
-		{"on one disk there is only one room", b, false, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 57, AllowedUnusedBytes: 20}},
+		{"in memory, each has spare room", b, true, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 57, QuotaExemptUnusedBytes: 50}},
+		{"on one disk there is only one room", b, false, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 57, QuotaExemptUnusedBytes: 20}},
 		{"one that is being closed", engine.SpaceUsage{}, false, a},
 	} {
 		if got := addEngineSizes(a, c.b, c.inMemory); got != c.want {

@@ -47,22 +47,22 @@ func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 		return nil, err
 	}
 	g.SetStateMachineOwner(h)
-	n.alignWithFirstGroupTick()
+	n.sleepUntilNextRaftTick()
 	h.Start(n.peerTransport.ForGroup(i.ID), nil)
 	n.cfg.Logger.Info("opened a Raft group", "group", i.ID)
 	return h, nil
 }
 
-// alignWithFirstGroupTick sleeps until the next tick of the first Raft group, so that a group started right
+// sleepUntilNextRaftTick sleeps until the next tick of the first Raft group, so that a group started right
 // afterwards ticks at the same moments. The heartbeats of all groups then share wake-ups and network writes,
 // which more than halves the CPU usage of an idle group.
-func (n *Node) alignWithFirstGroupTick() {
+func (n *Node) sleepUntilNextRaftTick() {
 	interval := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond
-	time.Sleep(interval - time.Since(n.firstTickAt)%interval)
+	time.Sleep(interval - time.Since(n.raftTickerStartTime)%interval)
 }
 
-// openAddedGroups opens the Raft groups that are added to the cluster while this member is running.
-func (n *Node) openAddedGroups(ctx context.Context) {
+// openNewRaftGroupsLoop opens the Raft groups that are added to the cluster while this member is running.
+func (n *Node) openNewRaftGroupsLoop(ctx context.Context) {
 	for {
 		if err := n.raftGroups.OpenMissingGroups(); err != nil {
 			n.firstGroupDriver.Fail(err)

@@ -20,21 +20,21 @@ import (
 // only as far as these records allow; see datadir.MemberMetadata.InitialLevel.
 
 const (
-	// initialLevelRetryInterval is the time between two attempts to raise a new cluster to its initial
+	// featureLevelRaiseRetryInterval is the time between two attempts to raise a new cluster to its initial
 	// feature level.
-	initialLevelRetryInterval = time.Second
-	// initialLevelAttemptTimeout is the timeout for one attempt to raise a new cluster to its initial feature
+	featureLevelRaiseRetryInterval = time.Second
+	// featureLevelRaiseTimeout is the timeout for one attempt to raise a new cluster to its initial feature
 	// level.
-	initialLevelAttemptTimeout = 10 * time.Second
+	featureLevelRaiseTimeout = 10 * time.Second
 )
 
-// tryRaiseToInitialLevel makes one attempt to raise a new cluster to the newest feature level that all its
+// tryRaiseToInitialFeatureLevel makes one attempt to raise a new cluster to the newest feature level that all its
 // initial members support. It returns true if no further attempt is needed.
-func (n *Node) tryRaiseToInitialLevel(ctx context.Context) bool {
-	if n.firstGroupDriver.FeatureLevel() >= n.dataDir.Metadata().InitialLevel {
+func (n *Node) tryRaiseToInitialFeatureLevel(ctx context.Context) bool {
+	if n.firstGroupDriver.FeatureLevel() >= n.dataDir.Metadata().InitialFeatureLevel {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, initialLevelAttemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, featureLevelRaiseTimeout)
 	defer cancel()
 	level, err := n.firstGroupDriver.RaiseToInitialFeatureLevel(ctx)
 	if err == nil {
@@ -42,7 +42,7 @@ func (n *Node) tryRaiseToInitialLevel(ctx context.Context) bool {
 		// removing the member with the oldest version would later raise the level without an explicit
 		// upgrade.
 		err = n.dataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
-			m.InitialLevel = min(m.InitialLevel, level)
+			m.InitialFeatureLevel = min(m.InitialFeatureLevel, level)
 			return nil
 		})
 	}

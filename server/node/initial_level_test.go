@@ -53,7 +53,7 @@ func dropInitialLevel(t *testing.T, c config.Config) {
 		t.Fatal(err)
 	}
 	m := d.Metadata()
-	m.InitialLevel = 0
+	m.InitialFeatureLevel = 0
 	if err := errors.Join(d.WriteMetadata(m), d.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestLateFounder(t *testing.T) {
 			t.Parallel()
 			configs := founders(t)
 			nodes := startReady(t, configs[:2]...)
-			if nodes[0].tryRaiseToInitialLevel(t.Context()) {
+			if nodes[0].tryRaiseToInitialFeatureLevel(t.Context()) {
 				t.Error("the feature level was settled without the third founder")
 			}
 			wantLevel(t, state.FeatureLevelInitial, nodes...)
@@ -103,7 +103,7 @@ func TestFoundersWithDifferentLevels(t *testing.T) {
 	}
 	nodes := startReady(t, configs...)
 	wantLevel(t, state.FeatureLevelRaftGroups, nodes...)
-	if !nodes[0].tryRaiseToInitialLevel(t.Context()) { // Call it directly instead of waiting for the next retry.
+	if !nodes[0].tryRaiseToInitialFeatureLevel(t.Context()) { // Call it directly instead of waiting for the next retry.
 		t.Fatal("the feature level is not settled although all founders run")
 	}
 	stopNodes(t, nodes...)

@@ -53,10 +53,10 @@ func (n *Node) keyspaceLogger(k keyspaceView) *slog.Logger {
 // spaceReclaimDelay is how long the engine may take to reclaim the space of deleted rows.
 const spaceReclaimDelay = time.Minute
 
-// shouldPurgeEarly reports whether the member is so short of space that a soft-deleted keyspace must be
+// shouldPurgeDeletedKeyspaceEarly reports whether the member is so short of space that a soft-deleted keyspace must be
 // purged before its retention period ends. A negative quota means no quota. isVolumeFull means that the
 // volume has almost no free space, and sinceLastPurge is the time since a keyspace was last purged.
-func shouldPurgeEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull bool, sinceLastPurge time.Duration) bool {
+func shouldPurgeDeletedKeyspaceEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull bool, sinceLastPurge time.Duration) bool {
 	threshold := quotaBytes / 10 * (driver.EarlyPurgeQuotaPercent / 10)
 	if quotaBytes >= 0 && size.UsedBytes >= threshold {
 		return true
@@ -68,9 +68,9 @@ func shouldPurgeEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull boo
 
 // anyKeyspacePurged reports whether a keyspace was purged between two listings of the soft-deleted keyspaces.
 // It compares the whole lists, because keyspaces are not always purged in the order of their deletion.
-func anyKeyspacePurged(before, now []replica.SoftDeletedKeyspace) bool {
-	return slices.ContainsFunc(before, func(b replica.SoftDeletedKeyspace) bool {
-		return !slices.ContainsFunc(now, func(k replica.SoftDeletedKeyspace) bool { return k.ID == b.ID })
+func anyKeyspacePurged(previous, current []replica.SoftDeletedKeyspace) bool {
+	return slices.ContainsFunc(previous, func(b replica.SoftDeletedKeyspace) bool {
+		return !slices.ContainsFunc(current, func(k replica.SoftDeletedKeyspace) bool { return k.ID == b.ID })
 	})
 }
 
@@ -96,7 +96,7 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 			// after a purge, so restart the wait.
 			lastPurge = time.Now()
 		}
-		full := shouldPurgeEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(), n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
+		full := shouldPurgeDeletedKeyspaceEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(), n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
 		// Do not purge early while a keyspace is being copied, because runQuotaMonitor frees space by
 		// aborting the copy first.
 		full = full && !n.raftGroups.IsCopyingKeyspace()

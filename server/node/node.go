@@ -33,12 +33,12 @@ const (
 	// shutdownForwardingHeartbeatTicks is the number of heartbeat intervals for which a member keeps running
 	// after it has transferred leadership during shutdown. In that time it forwards in-flight requests to the
 	// new leader.
-	shutdownForwardingHeartbeats = 3
+	shutdownForwardingHeartbeatTicks = 3
 	// requestDrainTimeout is how long Stop waits for in-flight requests.
 	requestDrainTimeout = 2 * time.Second
 	// maxElectionTimeoutsToAwaitLeader is how long Start waits for a leader, as a multiple of the election
 	// timeout. After that, the member serves clients without a leader.
-	leaderWaitElectionTimeouts = 3
+	maxElectionTimeoutsToAwaitLeader = 3
 )
 
 // Node is a running member.
@@ -53,11 +53,11 @@ type Node struct {
 	firstGroupDriver    *driver.Driver
 	raftGroups          *driver.Groups // raftGroups holds the drivers of all Raft groups, including the first.
 	groupsChangedCh     chan struct{}
-	// firstTickAt is when the first Raft group started its tick timer. Other groups align their ticks with
+	// raftTickerStartTime is when the first Raft group started its tick timer. Other groups align their ticks with
 	// it.
-	firstTickAt   time.Time
-	peerTransport *peer.Transport
-	servers       *listen.Servers
+	raftTickerStartTime time.Time
+	peerTransport       *peer.Transport
+	servers             *listen.Servers
 	// bootstrapIdentity is this member's identity in a newly bootstrapped cluster. It is set only on a first start.
 	bootstrapIdentity *discovery.MemberIdentity
 	seenPeers         seenPeers
@@ -121,7 +121,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	if err := n.startFirstGroupDriver(ctx, t.PeerDialer); err != nil {
 		return err
 	}
-	if err := n.defragmentAllGroups(); err != nil {
+	if err := n.defragmentAllGroupsAtStartup(); err != nil {
 		return err
 	}
 	background, cancel := context.WithCancel(context.Background())
@@ -129,7 +129,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	n.backgroundWG.Go(func() { n.publishMemberAttributes(background) })
 	err = n.startServers(t, func() {
 		if n.bootstrapIdentity != nil {
-			n.backgroundWG.Go(func() { n.joinRaftWhenSafe(background, t.PeerDialer) })
+			n.backgroundWG.Go(func() { n.joinRaftAfterDataLossCheck(background, t.PeerDialer) })
 		}
 		n.waitUntilReady(ctx)
 	})
@@ -140,7 +140,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	if errors.As(n.firstGroupDriver.Err(), &exitErr) {
 		return exitErr // Startup failed permanently, for example because this member has lost its data.
 	}
-	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openAddedGroups, n.reconcileGroupCount, n.checkPeersSeenDuringStartup} {
+	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount, n.checkForUnknownPeersAfterCatchUp} {
 		n.backgroundWG.Go(func() { run(background) })
 	}
 	return nil
@@ -149,7 +149,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 // waitUntilReady blocks until the member should start serving clients: either it is ready, or it has had no
 // leader for so long that clients should get an error instead of waiting.
 func (n *Node) waitUntilReady(ctx context.Context) {
-	timeout := time.NewTimer(leaderWaitElectionTimeouts * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond)
+	timeout := time.NewTimer(maxElectionTimeoutsToAwaitLeader * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond)
 	defer timeout.Stop()
 	select {
 	case <-n.readyCh:
@@ -183,7 +183,7 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
 		// A peer whose cluster was restored from a snapshot has a different cluster ID. Record its request
 		// anyway, because it may reveal that this member has lost its data.
-		OnRestoreMismatch: n.recordPeerRequest,
+		OnRestoredDataMismatch: n.recordPeerRequest,
 	})
 	unresponsive := corruption.UnresponsivePeers{}
 	if n.bootstrapIdentity == nil { // Skip the corruption check on the first start, when the member has no data yet.
@@ -191,12 +191,12 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 			return err
 		}
 	}
-	n.firstTickAt = time.Now()
+	n.raftTickerStartTime = time.Now()
 	n.firstGroupDriver.Start(n.peerTransport, contacts)
 	if err := n.raftGroups.OpenMissingGroups(); err != nil {
 		return err
 	}
-	return n.runInitialCorruptCheckForGroups(ctx, unresponsive)
+	return n.runInitialCorruptCheckOnOtherGroups(ctx, unresponsive)
 }
 
 // newDriverConfig returns the configuration for a Raft group's driver.
@@ -206,18 +206,18 @@ func (n *Node) newDriverConfig(id state.GroupID, engines *replica.Engines, m *st
 	heartbeat := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond
 	election := time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond
 	groups := 1 + len(n.storage.FirstGroupStateMachine().AdditionalGroups())
-	noVoteTerm := marker.NoVoteThroughTerm
+	noVoteTerm := marker.LastNonVotingTerm
 	if id != state.FirstGroup {
 		noVoteTerm = 0 // NoVoteThroughTerm is a term of the first Raft group. It does not apply to other groups, whose terms are independent.
 	}
 	return driver.Config{
-		ID: member, ClusterID: cluster, GroupID: id, Groups: n.raftGroups, IncarnationID: marker.Incarnation(),
+		ID: member, ClusterID: cluster, GroupID: id, Groups: n.raftGroups, IncarnationID: marker.IncarnationID(),
 		NeedsAdmission: id == state.FirstGroup && n.bootstrapIdentity != nil, LastNonVotingTerm: noVoteTerm,
 		Log: n.storage.WAL, Engines: engines, StateMachine: m, WatchHub: hub, Logger: n.cfg.Logger, Observer: n.metrics.DriverObserver,
 		TickInterval: heartbeat, ElectionTicks: int(election / heartbeat),
 		PreVote: n.cfg.PreVote, InitialElectionTickAdvance: n.cfg.InitialElectionTickAdvance,
 		FlushAfterEntries: n.cfg.SnapshotCount, SnapshotCatchUpEntries: n.cfg.SnapshotCatchUpEntries, LogLimits: n.resourceBudgets.RaftLogLimits(groups),
-		StrictReconfigCheck: n.cfg.StrictReconfigCheck, MaxLearners: n.cfg.EncodedLearnerLimit(),
+		StrictReconfigCheck: n.cfg.StrictReconfigCheck, MaxLearners: n.cfg.MaxLearnersForMemberChange(),
 		SlowApplyThreshold: n.cfg.SlowApplyThreshold, MaxPendingProposalBytes: n.resourceBudgets.PendingProposalBudgetBytes(groups),
 		RequestTimeout:   n.cfg.RequestTimeout(),
 		CheckFreeSpace:   n.resourceBudgets.CheckFreeSpace,
@@ -226,11 +226,11 @@ func (n *Node) newDriverConfig(id state.GroupID, engines *replica.Engines, m *st
 		OnGroupAdded: func() {
 			select {
 			case n.groupsChangedCh <- struct{}{}:
-			default: // A notification for openAddedGroups is already pending.
+			default: // A notification for openNewRaftGroupsLoop is already pending.
 			}
 		},
 		OnMemberRemoved: func() { close(n.removedCh) },
-		Version:         rpc.Version, PrepareFeatureLevel: n.storage.RecordFeatureLevel, InitialFeatureLevel: marker.InitialLevel,
+		Version:         rpc.Version, PrepareFeatureLevel: n.storage.RecordFeatureLevel, InitialFeatureLevel: marker.InitialFeatureLevel,
 	}
 }
 
@@ -272,7 +272,7 @@ func (n *Node) shutDown(ctx context.Context) error {
 	// group again, so repeat the transfer until the member leads no group.
 	for deadline := time.Now().Add(leaderTransferTimeout); at.Before(deadline); {
 		if transferred {
-			time.Sleep(time.Until(at.Add(shutdownForwardingHeartbeats * time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond)))
+			time.Sleep(time.Until(at.Add(shutdownForwardingHeartbeatTicks * time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond)))
 		}
 		if transferred, at = n.transferLeadership(ctx), time.Now(); !transferred {
 			break

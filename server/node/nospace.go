@@ -24,20 +24,20 @@ type quotaMonitor struct {
 	quotaBytes int64
 	// lastRowBytes is the total size of all stored rows at the previous check. The alarm is raised only if
 	// the size has grown since then, because otherwise there are no writes to reject.
-	rowBytes int64
+	lastRowBytes int64
 }
 
 // shouldRaiseAlarm reports whether to raise the NOSPACE alarm: the data has grown since the last call, it has
 // reached the quota, and the alarm is not active yet. quotaUsageBytes is the size that counts toward the
 // quota, and rowBytes is the total size of all rows.
-func (f *quotaMonitor) shouldRaiseAlarm(countedBytes, rowBytes int64, alarmed bool) bool {
-	grown := rowBytes > f.rowBytes
-	f.rowBytes = rowBytes
-	return grown && countedBytes >= f.quotaBytes && !alarmed
+func (f *quotaMonitor) shouldRaiseAlarm(quotaUsageBytes, rowBytes int64, alarmed bool) bool {
+	grown := rowBytes > f.lastRowBytes
+	f.lastRowBytes = rowBytes
+	return grown && quotaUsageBytes >= f.quotaBytes && !alarmed
 }
 
 func (n *Node) runQuotaMonitor(ctx context.Context) {
-	f := quotaMonitor{quotaBytes: n.resourceBudgets.QuotaBytes(), rowBytes: totalRowBytes(n.groupSizes())}
+	f := quotaMonitor{quotaBytes: n.resourceBudgets.QuotaBytes(), lastRowBytes: totalRowBytes(n.groupSizes())}
 	tick := time.NewTicker(quotaCheckInterval)
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {

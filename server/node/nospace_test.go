@@ -49,7 +49,7 @@ func TestQuotaMonitor(t *testing.T) {
 		t.Error("found again although nothing has grown")
 	}
 	do(state.KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 1})
-	f.rowBytes = 0
+	f.lastRowBytes = 0
 	if reached() {
 		t.Error("found although the alarm is on")
 	}

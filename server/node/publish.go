@@ -45,13 +45,13 @@ func (n *Node) publishMemberAttributes(ctx context.Context) {
 	// In a new cluster, the last initial member to start raises the feature level before it becomes ready, so
 	// that the first client can use all features. Members that start earlier skip this attempt, because
 	// querying a member that is not up yet would delay their readiness.
-	settled := n.haveAllMembersStarted() && n.tryRaiseToInitialLevel(ctx)
+	settled := n.haveAllMembersStarted() && n.tryRaiseToInitialFeatureLevel(ctx)
 	close(n.readyCh)
 	n.cfg.Logger.Info("ready to serve client requests")
-	tick := time.NewTicker(initialLevelRetryInterval)
+	tick := time.NewTicker(featureLevelRaiseRetryInterval)
 	defer tick.Stop()
 	for !settled && n.waitForTick(ctx, tick) {
-		settled = n.tryRaiseToInitialLevel(ctx)
+		settled = n.tryRaiseToInitialFeatureLevel(ctx)
 	}
 }
 

@@ -43,7 +43,7 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 	for name, o := range map[string]storage.RestoreOptions{
 		"empty":             {SnapshotPath: empty},
 		"other data":        {SnapshotPath: leases},
-		"bump":              {SnapshotPath: empty, BumpRevision: 5},
+		"bump":              {SnapshotPath: empty, RevisionBumpAmount: 5},
 		"keyspace":          with("a", empty, 0),
 		"keyspace name":     with("b", empty, 0),
 		"keyspace data":     with("a", leases, 0),

@@ -163,7 +163,7 @@ func TestKeyspaceMissingFromBackup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := defaultConfig(t)
 			c.KeyspaceDomain = keyspaceDomain
-			if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file, BumpRevision: 10_000, AdditionalKeyspaces: restored}); err != nil {
+			if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file, RevisionBumpAmount: 10_000, AdditionalKeyspaces: restored}); err != nil {
 				t.Fatal(err)
 			}
 			n := startReady(t, c)[0]
@@ -198,7 +198,7 @@ func TestImportIntoARestoredCluster(t *testing.T) {
 	file := exported(t, from, "a")
 	c := defaultConfig(t)
 	c.KeyspaceDomain = keyspaceDomain
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: emptySnapshot(t), BumpRevision: 10_000}); err != nil {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: emptySnapshot(t), RevisionBumpAmount: 10_000}); err != nil {
 		t.Fatal(err)
 	}
 	n := startReady(t, c)[0]

@@ -52,7 +52,7 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 		MinLeaseTTLSeconds:      n.cfg.MinLeaseTTLSeconds(),
 		LeaderLossTimeout:       3 * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond,
 		SnapshotUploadDir:       n.dataDir.TmpPath(),
-		DataSinceUnixMillis:     n.dataDir.Metadata().ClusterStartUnixMillis,
+		ClusterStartUnixMillis:  n.dataDir.Metadata().ClusterStartUnixMillis,
 		MemberSettingsSummary:   n.cfg.ResourceSettingsJSON(),
 		MetricsRegistry:         n.metrics.Registry,
 		Logger:                  n.cfg.Logger,

@@ -212,7 +212,7 @@ func TestShouldPurgeEarly(t *testing.T) {
 		{90, 90, -1, true, time.Hour, true},
 		{90, 90, -1, true, 0, false},
 	} {
-		if got := shouldPurgeEarly(engine.SpaceUsage{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.isVolumeFull, c.ago); got != c.want {
+		if got := shouldPurgeDeletedKeyspaceEarly(engine.SpaceUsage{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.isVolumeFull, c.ago); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}

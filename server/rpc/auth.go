@@ -31,7 +31,7 @@ func (s *authServer) checkAuthStoreSize(kind state.CommandKind, r proto.Message)
 	if p, ok := r.(*pb.AuthUserChangePasswordRequest); ok && len(p.HashedPassword) < 200 {
 		return nil // a user must be able to replace a leaked password even if the auth store is full
 	}
-	if s.tenantAPI == nil || !kind.GrowsAuthState() || s.backend.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
+	if s.tenantAPI == nil || !kind.AddsAuthData() || s.backend.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace must not exceed %d bytes", access.MaxAuthStoreBytes)
@@ -177,7 +177,7 @@ func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGran
 	if m.FeatureLevel() >= state.FeatureLevelReplacePermission {
 		return proposeAuthChange[*pb.AuthRoleGrantPermissionResponse](ctx, s, state.KindRoleReplacePermission, r)
 	}
-	if m.Auth().GrantLeavesDuplicate(r.Name, r.Perm) {
+	if m.Auth().GrantWouldDuplicatePermission(r.Name, r.Perm) {
 		revoke := &pb.AuthRoleRevokePermissionRequest{Role: r.Name, Key: r.Perm.Key, RangeEnd: r.Perm.RangeEnd}
 		_, err := s.RoleRevokePermission(ctx, revoke)
 		if err != nil && !errors.Is(err, rpctypes.ErrGRPCPermissionNotGranted) {

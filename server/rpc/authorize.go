@@ -27,22 +27,22 @@ type AuthOptions struct {
 
 // identifyCaller returns the caller's identity. The identity is empty if authentication is disabled, or if
 // the caller has neither a token nor a certificate. A long-running RPC keeps its identity after the token
-// expires (see withCallerCache). If the RPC is restricted by --admin-trusted-ca-file, identifyCaller fails
+// expires (see withIdentityCache). If the RPC is restricted by --admin-trusted-ca-file, identifyCaller fails
 // unless the caller is a cluster administrator.
 func (s *Server) identifyCaller(ctx context.Context) (auth.Identity, error) {
 	users := s.backend.Keyspace().Auth()
 	if s.requiresAdminCA(ctx) {
 		return s.identifyClusterAdmin(ctx, users)
 	}
-	return s.identifyUser(ctx, users)
+	return s.identifyUserWithCache(ctx, users)
 }
 
-func (s *Server) identifyUser(ctx context.Context, users *auth.State) (auth.Identity, error) {
+func (s *Server) identifyUserWithCache(ctx context.Context, users *auth.State) (auth.Identity, error) {
 	if !users.Enabled() {
 		return auth.Identity{}, nil
 	}
 	identity, err := s.identifyFromCredentials(ctx, users)
-	if c, ok := ctx.Value(callerCacheContextKey{}).(*callerIdentityCache); ok {
+	if c, ok := ctx.Value(identityCacheContextKey{}).(*callerIdentityCache); ok {
 		return c.resolveIdentity(identity, err, s.backend.Keyspace().Auth())
 	}
 	return identity, err

@@ -63,7 +63,7 @@ type Keyspaces interface {
 	admin.KeyspaceCatalog
 	// BackendFor returns the Backend of a keyspace, which must be ready to serve requests.
 	BackendFor(k *state.Keyspace) Backend
-	// LastDeletion returns the Raft index of the most recent keyspace deletion, or 0 if no keyspace has ever
+	// LastKeyspaceDeletionIndex returns the Raft index of the most recent keyspace deletion, or 0 if no keyspace has ever
 	// been deleted.
-	LastDeletion() uint64
+	LastKeyspaceDeletionIndex() uint64
 }

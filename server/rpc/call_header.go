@@ -26,9 +26,9 @@ type callMetadata struct {
 	// requestCounter counts requests for the client's API version. It is nil if that version is invalid.
 	requestCounter prometheus.Counter
 	requiresLeader bool
-	// certAcceptedByPolicy is the keyspace's access policy at the time the client's certificate was last
+	// policyAtLastCertCheck is the keyspace's access policy at the time the client's certificate was last
 	// accepted. The certificate is checked again only after the policy changes.
-	certAcceptedByPolicy atomic.Pointer[access.Policy]
+	policyAtLastCertCheck atomic.Pointer[access.Policy]
 }
 
 // parseCallMetadata parses the metadata of an RPC. kind is "unary" or "stream".
@@ -43,9 +43,9 @@ func (s *Server) parseCallMetadata(ctx context.Context, method, kind string) *ca
 	return h
 }
 
-// countAndValidateCall increments the client request metric for an RPC. It returns an error if the client's
+// recordAndValidateRequest increments the client request metric for an RPC. It returns an error if the client's
 // API version is invalid, or if the client requires a leader and there is none (leader is 0).
-func (h *callMetadata) countAndValidateCall(leader uint64) error {
+func (h *callMetadata) recordAndValidateRequest(leader uint64) error {
 	if h.requestCounter == nil {
 		return rpctypes.ErrGRPCInvalidClientAPIVersion
 	}

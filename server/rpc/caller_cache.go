@@ -18,12 +18,12 @@ type callerIdentityCache struct {
 	userAccount auth.UserSnapshot
 }
 
-type callerCacheContextKey struct{}
+type identityCacheContextKey struct{}
 
-// withCallerCache returns a context in which identifyCaller remembers the user, so that a long-running RPC
+// withIdentityCache returns a context in which identifyCaller remembers the user, so that a long-running RPC
 // stays authenticated after its token expires.
-func withCallerCache(ctx context.Context) context.Context {
-	return context.WithValue(ctx, callerCacheContextKey{}, &callerIdentityCache{})
+func withIdentityCache(ctx context.Context) context.Context {
+	return context.WithValue(ctx, identityCacheContextKey{}, &callerIdentityCache{})
 }
 
 // resolveIdentity returns the identity of a long-running RPC's caller, given the result of verifying its auth

@@ -12,8 +12,8 @@ import (
 const (
 	// maxChangesResponseBytes is the approximate size limit of a ChangesResponse.
 	maxChangesResponseBytes = 1 << 20
-	// maxConcurrentChangesReads limits the concurrent change feed reads per keyspace.
-	maxConcurrentChangesReads = 2
+	// maxConcurrentChangeFeedReads limits the concurrent change feed reads per keyspace.
+	maxConcurrentChangeFeedReads = 2
 )
 
 // changesServer implements the Changes service, which serves the change feed.
@@ -30,7 +30,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	if err != nil {
 		return nil, err
 	}
-	err = withSemaphoreSlot(ctx, s.changesReadSemaphore, func() (err error) {
+	err = withSemaphoreSlot(ctx, s.changeFeedReadSemaphore, func() (err error) {
 		maxBytes, reservation := int(min(maxChangesResponseBytes, s.responseMemoryBudget.MaxReservationBytes()/4)), responseReservation(ctx)
 		// This reservation is an upper bound; finishCall later reserves the response's actual size.
 		defer reservation.Release()
@@ -46,7 +46,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	if err := s.authorizeAdmin(ctx); err != nil { // the permission may have been revoked during the read
 		return nil, err
 	}
-	if since := s.opts.DataSinceUnixMillis; since != 0 {
+	if since := s.opts.ClusterStartUnixMillis; since != 0 {
 		resp.DataSince, resp.DataAgeMillis = since, s.jwtClock().UnixMilli()-since
 	}
 	return resp, nil

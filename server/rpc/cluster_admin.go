@@ -58,7 +58,7 @@ func (s *Server) identifyClusterAdmin(ctx context.Context, users *auth.State) (a
 		return auth.Identity{User: "root", Revision: users.Revision()}, nil
 	}
 	if users.Enabled() {
-		identity, err := s.identifyUser(ctx, users)
+		identity, err := s.identifyUserWithCache(ctx, users)
 		if err != nil || users.CheckAdmin(identity) == nil {
 			return identity, err
 		}

@@ -24,7 +24,7 @@ type electionServer struct {
 
 // Campaign blocks until the caller is elected.
 func (s *electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest) (*v3electionpb.CampaignResponse, error) {
-	ctx = withCallerCache(ctx)
+	ctx = withIdentityCache(ctx)
 	session, err := s.newSession(ctx, r.Lease)
 	if err != nil {
 		return nil, err
@@ -73,8 +73,8 @@ func (s *electionServer) resumeElection(ctx context.Context, l *v3electionpb.Lea
 	return concurrency.ResumeElection(session, string(l.Name), string(l.Key), l.Rev), nil
 }
 
-// newObserverElection returns a handle on the election for a caller that is not a candidate.
-func (s *electionServer) newObserverElection(ctx context.Context, name []byte) (*concurrency.Election, error) {
+// newReadOnlyElection returns a handle on the election for a caller that is not a candidate.
+func (s *electionServer) newReadOnlyElection(ctx context.Context, name []byte) (*concurrency.Election, error) {
 	const noLease = -1
 	session, err := s.newSession(ctx, noLease)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *electionServer) newObserverElection(ctx context.Context, name []byte) (
 
 // Leader returns the current leader's key and value.
 func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderRequest) (*v3electionpb.LeaderResponse, error) {
-	e, err := s.newObserverElection(ctx, r.Name)
+	e, err := s.newReadOnlyElection(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -98,9 +98,9 @@ func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderReque
 
 // Observe streams the current leader's key and value, followed by every change.
 func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.ServerStreamingServer[v3electionpb.LeaderResponse]) error {
-	ctx, cancel := context.WithCancel(withCallerCache(stream.Context()))
+	ctx, cancel := context.WithCancel(withIdentityCache(stream.Context()))
 	defer cancel()
-	e, err := s.newObserverElection(ctx, r.Name)
+	e, err := s.newReadOnlyElection(ctx, r.Name)
 	if err != nil {
 		return err
 	}

@@ -145,7 +145,7 @@ func TestGatewayRejectsCommonNameAuth(t *testing.T) {
 				}
 			}
 		}
-		if got := s.s.gatewayIgnoresCommonName(c.tls); got != c.refused {
+		if got := s.s.hasCommonNameIdentity(c.tls); got != c.refused {
 			t.Errorf("certificates name users %v, auth %v, TLS %+v: refused %v", c.certUsers, c.enabled, c.tls, got)
 		}
 	}

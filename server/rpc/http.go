@@ -17,19 +17,19 @@ import (
 // newHTTPEndpoints creates the HTTP endpoints of this Server, which expose the metrics in r.
 func (s *Server) newHTTPEndpoints(r *prometheus.Registry) *httpapi.Endpoints {
 	return httpapi.New(httpapi.Options{
-		Member: healthProbeMember{s.backend, s}, MetricsRegistry: r, HealthCheckMetrics: s.healthCheckMetrics, EtcdVersion: EtcdVersion, MetaStoreVersion: Version,
+		Member: httpMemberAdapter{s.backend, s}, MetricsRegistry: r, HealthCheckMetrics: s.healthCheckMetrics, EtcdVersion: EtcdVersion, MetaStoreVersion: Version,
 		IsKeyspaceHost: s.isKeyspaceHost, Logger: s.opts.Logger,
 	})
 }
 
-// healthProbeMember implements httpapi.Member.
-type healthProbeMember struct {
+// httpMemberAdapter implements httpapi.Member.
+type httpMemberAdapter struct {
 	Backend
 	server *Server
 }
 
 // ProbeRead implements httpapi.Member.
-func (m healthProbeMember) ProbeRead(ctx context.Context, serializable bool) error {
+func (m httpMemberAdapter) ProbeRead(ctx context.Context, serializable bool) error {
 	k, err := m.server.keyspaceForRead(ctx, serializable)
 	if err != nil {
 		return err
@@ -54,13 +54,13 @@ func (s *Server) isKeyspaceHost(host string) bool {
 // NewGateway creates the JSON gateway for the services that Register has registered with g. Close the gateway
 // before stopping g.
 func (s *Server) NewGateway(g interface{ Serve(net.Listener) error }) (*httpapi.Gateway, error) {
-	return httpapi.NewGateway(g, httpapi.GatewayTarget{IgnoresCommonName: s.gatewayIgnoresCommonName}, s.responseMemoryBudget, s.opts.Logger)
+	return httpapi.NewGateway(g, httpapi.GatewayTarget{HasCommonNameIdentity: s.hasCommonNameIdentity}, s.responseMemoryBudget, s.opts.Logger)
 }
 
 // hasCommonNameIdentity reports whether an HTTP client presents a certificate whose common name would
 // authenticate it over gRPC. The JSON gateway cannot forward that identity, so it rejects such requests, as
 // etcd does.
-func (s *Server) gatewayIgnoresCommonName(client *tls.ConnectionState) bool {
+func (s *Server) hasCommonNameIdentity(client *tls.ConnectionState) bool {
 	if client == nil || !s.opts.Auth.ClientCertAuth || !s.backend.Keyspace().Auth().Enabled() {
 		return false
 	}
@@ -91,7 +91,7 @@ func (s *Server) RouteByHost(next http.Handler, gateway *httpapi.Gateway) http.H
 			next.ServeHTTP(w, r)
 			return
 		}
-		api, err := router.awaitTenant(r.Context(), name)
+		api, err := router.resolveTenant(r.Context(), name)
 		if err == nil {
 			err = api.accessPolicy().CheckClientCertificate(r.TLS)
 		}
@@ -110,7 +110,7 @@ func (s *Server) RouteByHost(next http.Handler, gateway *httpapi.Gateway) http.H
 // to the keyspace.
 func (a *tenantAPI) gatewayTarget(host string) httpapi.GatewayTarget {
 	return httpapi.GatewayTarget{
-		Host: host, KeyspaceID: a.keyspaceID(), IgnoresCommonName: a.server.gatewayIgnoresCommonName,
+		Host: host, KeyspaceID: a.keyspaceID(), HasCommonNameIdentity: a.server.hasCommonNameIdentity,
 		CheckClientCert: func(client *tls.ConnectionState) error {
 			return a.currentTenantForHost(host).accessPolicy().CheckClientCertificate(client)
 		},

@@ -42,9 +42,9 @@ const (
 	needsCommit
 )
 
-// errSuspended is returned by a handler that would have to block while it runs on the goroutine that reads
+// errWouldBlock is returned by a handler that would have to block while it runs on the goroutine that reads
 // the connection. The request is then resumed elsewhere, so clients never see this error.
-var errSuspended = errors.New("rpc: handler would block the goroutine that reads the connection")
+var errWouldBlock = errors.New("rpc: handler would block the goroutine that reads the connection")
 
 // inlineCallState is the part of a unaryCall that is used only if the RPC is served inline, that is, on the
 // goroutine that reads the connection.
@@ -63,9 +63,9 @@ type inlineCallState struct {
 	encodedRequest []byte
 	commandKind    state.CommandKind
 	callerIdentity auth.Identity
-	// rangeScratchMemory is a reusable buffer in which a Range response is built. It belongs to the goroutine
+	// rangeResponseBuffer is a reusable buffer in which a Range response is built. It belongs to the goroutine
 	// that runs the handler.
-	rangeScratchMemory *state.RangeResponseBuffer
+	rangeResponseBuffer *state.RangeResponseBuffer
 }
 
 // isInline reports whether the handler runs on the goroutine that reads the connection, and therefore must
@@ -77,14 +77,14 @@ func (c *unaryCall) isInline() bool { return c != nil && c.deferredCall != nil }
 // the resulting error.
 func (c *unaryCall) suspend(reason inlineSuspendReason) error {
 	c.suspendReason = reason
-	return errSuspended
+	return errWouldBlock
 }
 
 // isSuspended reports whether the handler is returning early to avoid blocking the goroutine that reads the
 // connection. Such an RPC is resumed later, so the handler must not record metrics yet. c may be nil.
 func (c *unaryCall) isSuspended() bool { return c != nil && c.suspendReason != notSuspended }
 
-// suspendIfInline returns errSuspended if the handler runs on the goroutine that reads the connection. The
+// suspendIfInline returns errWouldBlock if the handler runs on the goroutine that reads the connection. The
 // handler must return that error, and then runs again on its own goroutine. Call suspendIfInline before
 // anything that blocks or is slow, and before any side effect that must not be repeated.
 func suspendIfInline(ctx context.Context) error {
@@ -108,7 +108,7 @@ var inlineDecoderByMethod = map[string]inlineDecoder{
 			r = new(pb.RangeRequest)
 		}
 		if err := codec.DecodeRangeRequest(request, r); err != nil || len(r.RangeEnd) > 0 {
-			return nil, nil, errTooExpensiveForInline
+			return nil, nil, errRequestNeedsGoroutine
 		}
 		return r, nil, nil
 	},
@@ -123,24 +123,24 @@ var inlineDecoderByMethod = map[string]inlineDecoder{
 	pb.KV_Txn_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
 		encoded := bytes.Clone(request)
 		r, err := fastpb.DecodeTxn(encoded)
-		if err != nil || !isInlineTxn(r) {
-			return nil, nil, errTooExpensiveForInline
+		if err != nil || !isSmallTxn(r) {
+			return nil, nil, errRequestNeedsGoroutine
 		}
 		return r, encoded, nil
 	},
 }
 
-var errTooExpensiveForInline = errors.New("rpc: request is too expensive to handle on the goroutine that reads the connection")
+var errRequestNeedsGoroutine = errors.New("rpc: request is too expensive to handle on the goroutine that reads the connection")
 
-// maxInlineTxnOps is the largest total number of compares and operations in a transaction that is served on
+// maxOpsInSmallTxn is the largest total number of compares and operations in a transaction that is served on
 // the goroutine that reads the connection.
-const maxInlineTxnOps = 16
+const maxOpsInSmallTxn = 16
 
-// isInlineTxn reports whether a transaction is small enough to be validated within microseconds, so that it
+// isSmallTxn reports whether a transaction is small enough to be validated within microseconds, so that it
 // can be served on the goroutine that reads the connection.
-func isInlineTxn(r *pb.TxnRequest) bool {
+func isSmallTxn(r *pb.TxnRequest) bool {
 	isNested := func(op *pb.RequestOp) bool { return op.GetRequestTxn() != nil }
-	return len(r.Compare)+len(r.Success)+len(r.Failure) <= maxInlineTxnOps &&
+	return len(r.Compare)+len(r.Success)+len(r.Failure) <= maxOpsInSmallTxn &&
 		!slices.ContainsFunc(r.Success, isNested) && !slices.ContainsFunc(r.Failure, isNested)
 }
 
@@ -160,12 +160,12 @@ func (s *Server) inlineHandlerFactories() map[string]grpcserver.InlineHandlerFac
 	return all
 }
 
-// unaryCallPool recycles unaryCall structs, and rangeMemoryPool recycles the buffers in which Range responses
+// unaryCallPool recycles unaryCall structs, and rangeResponseBufferPool recycles the buffers in which Range responses
 // are built. Together they let this package serve a single-key read without allocating.
 var (
-	unaryCallPool   = sync.Pool{New: func() any { return new(unaryCall) }}
-	rangeMemoryPool = sync.Pool{New: func() any {
-		return &state.RangeResponseBuffer{NonBlockingMaxBytes: budget.MaxUnreservedMessageBytes / 2}
+	unaryCallPool           = sync.Pool{New: func() any { return new(unaryCall) }}
+	rangeResponseBufferPool = sync.Pool{New: func() any {
+		return &state.RangeResponseBuffer{NonBlockingMaxBytes: budget.MaxBudgetExemptBytes / 2}
 	}}
 )
 
@@ -182,9 +182,9 @@ func (s *Server) newInlineHandler(ctx context.Context, method string, decode inl
 			return nil, grpcserver.InlineDeclined
 		}
 		s.codec.ReceivedBytes.Add(uint64(len(request)))
-		c.initAndCount(ctx, s, h, r, handler)
-		c.deferredCall, c.encodedRequest, c.rangeScratchMemory = d, encoded, rangeMemoryPool.Get().(*state.RangeResponseBuffer)
-		defer rangeMemoryPool.Put(c.rangeScratchMemory)
+		c.initAndRecordStart(ctx, s, h, r, handler)
+		c.deferredCall, c.encodedRequest, c.rangeResponseBuffer = d, encoded, rangeResponseBufferPool.Get().(*state.RangeResponseBuffer)
+		defer rangeResponseBufferPool.Put(c.rangeResponseBuffer)
 		resp, err := c.serve()
 		if c.isSuspended() {
 			c.resumeSuspended()
@@ -209,12 +209,12 @@ func (c *unaryCall) resumeSuspended() {
 	case needsReadBarrier:
 		c.server.readBatcher.enqueueRead(c)
 	case needsCommit:
-		// proposeInlineWrite calls NotifyOnCancel, which is allowed only once per RPC. The only other caller
+		// proposeWriteAsync calls NotifyOnCancel, which is allowed only once per RPC. The only other caller
 		// is readBatcher, and an RPC that has waited there never proposes a write.
-		c.proposeInlineWrite()
+		c.proposeWriteAsync()
 	default:
 		if !c.continueOnGoroutine(c.serve) {
-			c.endCanceled()
+			c.finishCanceledCall()
 		}
 	}
 }
@@ -224,15 +224,15 @@ func (c *unaryCall) resumeSuspended() {
 func (c *unaryCall) continueOnGoroutine(rest func() (any, error)) bool {
 	d := c.deferredCall
 	c.deferredCall = nil
-	return d.ContinueOnWorker(func(ctx context.Context) (any, error) {
+	return d.HandOffToWorker(func(ctx context.Context) (any, error) {
 		c.Context = ctx
 		c.responseReservation = c.server.newMemoryReservation(ctx, c.server.responseMemoryBudget)
 		return c.finishCall(rest())
 	})
 }
 
-// endCanceled ends an RPC that the client canceled before it was served, and refunds its rate limit tokens.
-func (c *unaryCall) endCanceled() {
+// finishCanceledCall ends an RPC that the client canceled before it was served, and refunds its rate limit tokens.
+func (c *unaryCall) finishCanceledCall() {
 	if !c.throttledUntil.IsZero() {
 		c.accessPolicy.RefundRequestTokens(c.rateLimitTokens)
 	}

@@ -170,7 +170,7 @@ func counters(t *testing.T, r *prometheus.Registry) map[string]float64 {
 func TestReadsThatWaitForABarrier(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	kv := pb.NewKVClient(s.conn)
-	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, budget.MaxUnreservedMessageBytes)}); err != nil {
+	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, budget.MaxBudgetExemptBytes)}); err != nil {
 		t.Fatal(err)
 	}
 	s.mu.Lock()
@@ -179,7 +179,7 @@ func TestReadsThatWaitForABarrier(t *testing.T) {
 	get := func() (*pb.RangeResponse, error) {
 		return kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 	}
-	if resp, err := get(); err != nil || len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != budget.MaxUnreservedMessageBytes {
+	if resp, err := get(); err != nil || len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != budget.MaxBudgetExemptBytes {
 		t.Errorf("a large pair: %v", err)
 	}
 	s.setFail(replica.ErrTimeout)
@@ -225,8 +225,8 @@ func TestExpensiveRequestsAreNotInline(t *testing.T) {
 		request proto.Message
 		inline  bool
 	}{
-		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineTxnOps)}, true},
-		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineTxnOps+1)}, false},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxOpsInSmallTxn)}, true},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxOpsInSmallTxn+1)}, false},
 		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Failure: []*pb.RequestOp{nested}}, false},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), Limit: 1}, true},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, false},

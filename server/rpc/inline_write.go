@@ -12,19 +12,19 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// pendingInlineWrite is the state of a write RPC that waits, without a goroutine, for its command to be
+// pendingAsyncWrite is the state of a write RPC that waits, without a goroutine, for its command to be
 // committed and applied. The RPC's larger unaryCall goes back to unaryCallPool in the meantime.
-type pendingInlineWrite struct {
+type pendingAsyncWrite struct {
 	callInfo       unaryCallInfo
 	deferredCall   *grpcserver.DeferredCall
 	commandKind    state.CommandKind
 	proposalWaiter replica.ProposalWaiter
 }
 
-// proposeInlineWrite proposes the RPC's command without waiting for the result; pendingInlineWrite.Receive
+// proposeWriteAsync proposes the RPC's command without waiting for the result; pendingAsyncWrite.Receive
 // sends the response. The caller must not use c afterwards.
-func (c *unaryCall) proposeInlineWrite() {
-	w := &pendingInlineWrite{callInfo: c.unaryCallInfo, deferredCall: c.deferredCall, commandKind: c.commandKind}
+func (c *unaryCall) proposeWriteAsync() {
+	w := &pendingAsyncWrite{callInfo: c.unaryCallInfo, deferredCall: c.deferredCall, commandKind: c.commandKind}
 	w.proposalWaiter.StartedAt, w.proposalWaiter.Deadline = c.startTime, c.deferredCall.Deadline()
 	err := c.server.backend.ProposeAsync(&w.proposalWaiter, state.Command{Kind: c.commandKind, Caller: c.callerIdentity, Body: c.encodedRequest}, w)
 	unaryCallPool.Put(c)
@@ -36,13 +36,13 @@ func (c *unaryCall) proposeInlineWrite() {
 }
 
 // OnCancel implements grpcserver.CancelListener.
-func (w *pendingInlineWrite) OnCancel() {
+func (w *pendingAsyncWrite) OnCancel() {
 	w.proposalWaiter.Cancel(replica.ProposalReply{Err: context.Canceled})
 }
 
 // Receive implements replica.ReplyReceiver. It runs on the goroutine that applies Raft entries, which other
 // RPCs wait for, so it leaves large responses and slow-request logging to another goroutine.
-func (w *pendingInlineWrite) Receive(r replica.ProposalReply) {
+func (w *pendingAsyncWrite) Receive(r replica.ProposalReply) {
 	c := unaryCallPool.Get().(*unaryCall)
 	// No memory is reserved here, because only small responses are sent from this goroutine.
 	*c = unaryCall{unaryCallInfo: w.callInfo, inlineCallState: inlineCallState{deferredCall: w.deferredCall}}

@@ -27,7 +27,7 @@ type keyspaceUsage struct {
 	name string
 	// quotaBytes is negative if there is no limit.
 	sizeBytes, quotaBytes int64
-	rejectedCount         uint64
+	rejectedRequestCount  uint64
 }
 
 // quotaUtilization returns the used fraction of the quota, or 0 if there is no quota.
@@ -47,14 +47,14 @@ func (m *storeMetricsCollector) collectKeyspaceMetrics(gauge emitGaugeFunc, ch c
 			continue
 		}
 		info := m.server.opts.Keyspaces.CatalogEntry(k)
-		uses = append(uses, keyspaceUsage{info.Name, k.Size().QuotaUsageBytes(), access.EffectiveQuotaBytes(info.Settings, m.server.opts.QuotaBytes), m.server.keyspaceRouter.rejectedCount(k)})
+		uses = append(uses, keyspaceUsage{info.Name, k.Size().QuotaUsageBytes(), access.EffectiveQuotaBytes(info.Settings, m.server.opts.QuotaBytes), m.server.keyspaceRouter.rejectedRequestCount(k)})
 	}
 	for _, u := range selectTopKeyspaces(uses) {
 		gauge(descKeyspaceSize, float64(u.sizeBytes), u.name)
 		if u.quotaBytes >= 0 {
 			gauge(descKeyspaceQuota, float64(u.quotaBytes), u.name)
 		}
-		ch <- prometheus.MustNewConstMetric(descKeyspaceRejectedRequests, prometheus.CounterValue, float64(u.rejectedCount), u.name)
+		ch <- prometheus.MustNewConstMetric(descKeyspaceRejectedRequests, prometheus.CounterValue, float64(u.rejectedRequestCount), u.name)
 	}
 }
 
@@ -64,7 +64,7 @@ func selectTopKeyspaces(all []keyspaceUsage) (top []keyspaceUsage) {
 	for _, order := range []func(a, b keyspaceUsage) int{
 		func(a, b keyspaceUsage) int { return cmp.Compare(b.sizeBytes, a.sizeBytes) },
 		func(a, b keyspaceUsage) int { return cmp.Compare(b.quotaUtilization(), a.quotaUtilization()) },
-		func(a, b keyspaceUsage) int { return cmp.Compare(b.rejectedCount, a.rejectedCount) },
+		func(a, b keyspaceUsage) int { return cmp.Compare(b.rejectedRequestCount, a.rejectedRequestCount) },
 	} {
 		slices.SortFunc(all, func(a, b keyspaceUsage) int { return cmp.Or(order(a, b), cmp.Compare(a.name, b.name)) })
 		top = append(top, all[:min(len(all), topKeyspacesPerRanking)]...)

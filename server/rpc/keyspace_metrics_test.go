@@ -12,7 +12,7 @@ func TestTopKeyspaces(t *testing.T) {
 		all = append(all, keyspaceUsage{name: fmt.Sprint("quiet-", i), sizeBytes: 10, quotaBytes: 1000})
 	}
 	all = append(all, keyspaceUsage{name: "large", sizeBytes: 1 << 40, quotaBytes: -1}, keyspaceUsage{name: "full", sizeBytes: 99, quotaBytes: 100},
-		keyspaceUsage{name: "refused", sizeBytes: 1, quotaBytes: 1000, rejectedCount: 1})
+		keyspaceUsage{name: "refused", sizeBytes: 1, quotaBytes: 1000, rejectedRequestCount: 1})
 	named, found := selectTopKeyspaces(all), map[string]bool{}
 	for _, u := range named {
 		if found[u.name] {

@@ -31,7 +31,7 @@ func (c catalogued) FindKeyspace(name string) *state.Keyspace { return c.b.m.Key
 
 func (c catalogued) Keyspaces() []*state.Keyspace { return c.b.m.Keyspaces() }
 
-func (c catalogued) LastDeletion() uint64 { return c.b.m.LastKeyspaceDeletionIndex() }
+func (c catalogued) LastKeyspaceDeletionIndex() uint64 { return c.b.m.LastKeyspaceDeletionIndex() }
 
 // racingMember calls the function in its field "before" ahead of its next proposal. Its field "left" is the
 // number of proposals after which it stops.
@@ -126,17 +126,17 @@ func TestWriteFingerprintCoversAllKeyspaces(t *testing.T) {
 		}, true},
 		{"its return", func() state.Command { return state.NewUndeleteKeyspaceCommand(b.m.SoftDeletedKeyspaces()[0].ID(), "a") }, true},
 	} {
-		before := s.writeFingerprint()
+		before := s.keyspaceAndAuthStateHash()
 		if r, _, err := b.Propose(t.Context(), c.command()); err != nil || r.Err != nil {
 			t.Fatal(c.name, err, r.Err)
 		}
-		if changed := s.writeFingerprint() != before; changed != c.changes {
+		if changed := s.keyspaceAndAuthStateHash() != before; changed != c.changes {
 			t.Errorf("%s: it has changed: %t, want %t", c.name, changed, c.changes)
 		}
-		if was := texts[s.writeFingerprint()]; was != "" && c.changes {
+		if was := texts[s.keyspaceAndAuthStateHash()]; was != "" && c.changes {
 			t.Errorf("after %s, it is as after %s", c.name, was)
 		}
-		texts[s.writeFingerprint()] = c.name
+		texts[s.keyspaceAndAuthStateHash()] = c.name
 	}
 }
 
@@ -192,7 +192,7 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	}
 	root := auth.Identity{User: "root", Revision: 99}
 	first := get()
-	users, written := map[uint64]string{first.UsersRevision: "nothing"}, map[string]bool{s.writeFingerprint(): true}
+	users, written := map[uint64]string{first.UsersRevision: "nothing"}, map[string]bool{s.keyspaceAndAuthStateHash(): true}
 	for _, c := range []struct {
 		name    string
 		kind    state.CommandKind
@@ -210,10 +210,10 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 		}
 		group.missing = []state.Command{{Keyspace: group.Keyspace().ID(), Kind: c.kind, Body: body, Caller: root}}
 		now := get().UsersRevision
-		if was := users[now]; was != "" || written[s.writeFingerprint()] {
-			t.Errorf("%s: users_revision is %d as after %q; the text in the header is an old one: %t", c.name, now, was, written[s.writeFingerprint()])
+		if was := users[now]; was != "" || written[s.keyspaceAndAuthStateHash()] {
+			t.Errorf("%s: users_revision is %d as after %q; the text in the header is an old one: %t", c.name, now, was, written[s.keyspaceAndAuthStateHash()])
 		}
-		users[now], written[s.writeFingerprint()] = c.name, true
+		users[now], written[s.keyspaceAndAuthStateHash()] = c.name, true
 	}
 	body, err := proto.Marshal(&pb.PutRequest{Key: []byte("k")})
 	if err != nil {

@@ -28,7 +28,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 }
 
 func readRangeEncoded(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
-	memory := c.rangeScratchMemory
+	memory := c.rangeResponseBuffer
 	if !c.isInline() {
 		memory = new(state.RangeResponseBuffer)
 	}
@@ -168,7 +168,7 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 	if err != nil {
 		return nil, err
 	}
-	resp, err = m.ReadTxnWithReserve(r, responseReservation(ctx).Grow)
+	resp, err = m.ReadTxnWithMemoryLimit(r, responseReservation(ctx).Grow)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}

@@ -85,9 +85,9 @@ func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream grpc.Bidi
 	// The request and response are reused for every message, because nothing retains them.
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	if s.tenantAPI == nil { // a tenant's keep-alives must go through RecvMsg, which applies the keyspace's rate limit
-		s.enableInlineRenewal(ctx)
+		s.enableRenewalOnReaderGoroutine(ctx)
 	}
-	ctx = withCallerCache(ctx)
+	ctx = withIdentityCache(ctx)
 	for {
 		err := stream.RecvMsg(r)
 		if errors.Is(err, io.EOF) {
@@ -107,9 +107,9 @@ func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream grpc.Bidi
 	}
 }
 
-// enableInlineRenewal lets the goroutine that reads the connection renew leases, as long as that does not block.
+// enableRenewalOnReaderGoroutine lets the goroutine that reads the connection renew leases, as long as that does not block.
 // Waking the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
-func (s *leaseServer) enableInlineRenewal(ctx context.Context) {
+func (s *leaseServer) enableRenewalOnReaderGoroutine(ctx context.Context) {
 	counted := s.grpcMetrics.ForMethod(pb.Lease_LeaseKeepAlive_FullMethodName)
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	grpcserver.SetInlineMessageHandler(ctx, func(message, to []byte) ([]byte, bool) {
@@ -124,13 +124,13 @@ func (s *leaseServer) enableInlineRenewal(ctx context.Context) {
 }
 
 // renewLease renews a lease and fills in resp. If mayBlock is false and the renewal would block, renewLease
-// returns errSuspended.
+// returns errWouldBlock.
 func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
 	if s.backend.Keyspace().Auth().Enabled() {
 		// The permission check visits every key of the lease, which is too slow for the goroutine that reads
 		// the connection.
 		if !mayBlock {
-			return errSuspended
+			return errWouldBlock
 		}
 		if _, err := s.authorize(ctx, func(users *auth.State, identity auth.Identity) error {
 			return s.checkRenewPermission(users, identity, id)
@@ -147,7 +147,7 @@ func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKe
 		return nil
 	}
 	if !mayBlock {
-		return errSuspended
+		return errWouldBlock
 	}
 	if resp.TTL, err = s.backend.RenewLease(ctx, lease.ID(id)); err != nil && !errors.Is(err, lease.ErrNotFound) {
 		return rpcerr.ToGRPC(err)
@@ -163,8 +163,8 @@ func (s *leaseServer) checkRenewPermission(users *auth.State, identity auth.Iden
 	return users.CheckLeaseWrite(identity, id, newLeaseKeysLookup(s.backend.Keyspace()))
 }
 
-// newLeaseReadCheck returns a check that requires read permission on all keys attached to the leases.
-func newLeaseReadCheck(m *state.Keyspace, ids ...lease.ID) permissionCheck {
+// newLeasePermissionCheck returns a check that requires read permission on all keys attached to the leases.
+func newLeasePermissionCheck(m *state.Keyspace, ids ...lease.ID) permissionCheck {
 	return func(users *auth.State, identity auth.Identity) error {
 		if err := users.CheckCallerAuthenticated(identity); err != nil {
 			return err
@@ -191,7 +191,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if r.Keys {
 		wanted = append(wanted, lease.ID(r.ID))
 	}
-	authz, err := s.authorize(ctx, newLeaseReadCheck(m, wanted...))
+	authz, err := s.authorize(ctx, newLeasePermissionCheck(m, wanted...))
 	if err != nil {
 		return nil, err
 	}
@@ -232,7 +232,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		return nil, err
 	}
 	ids := m.Leases().IDsSortedByExpiry(s.jwtClock())
-	authz, err := s.authorize(ctx, newLeaseReadCheck(m, ids...))
+	authz, err := s.authorize(ctx, newLeasePermissionCheck(m, ids...))
 	if err != nil {
 		return nil, err
 	}

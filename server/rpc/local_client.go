@@ -28,7 +28,7 @@ func (s *Server) newInProcessClient(ctx context.Context) *clientv3.Client {
 }
 
 // newSession returns a concurrency.Session for the given lease, or for a new lease if lease is 0. The session
-// does not keep the lease alive; the client must do that. If ctx comes from withCallerCache, a lock or
+// does not keep the lease alive; the client must do that. If ctx comes from withIdentityCache, a lock or
 // election can wait longer than the lifetime of the caller's token.
 func (s *Server) newSession(ctx context.Context, lease int64) (*concurrency.Session, error) {
 	session, err := concurrency.NewSession(s.newInProcessClient(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
@@ -60,7 +60,7 @@ type localKV struct {
 
 func (l localKV) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
 	return l.kvServer.serveRange(ctx, r, func(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-		return k.RangeWithReserve(r, c.reserveMemoryFunc())
+		return k.RangeWithMemoryLimit(r, c.reserveMemoryFunc())
 	})
 }
 

@@ -17,7 +17,7 @@ type lockServer struct {
 // Lock blocks until the lock is acquired. If the request has no lease, Lock grants one; the client must then
 // take the lease ID from the returned key and keep the lease alive.
 func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
-	ctx = withCallerCache(ctx)
+	ctx = withIdentityCache(ctx)
 	session, err := s.newSession(ctx, r.Lease)
 	if err != nil {
 		return nil, err

@@ -303,7 +303,7 @@ func failure[T any](_ T, err error) error { return err }
 // A Campaign reads the values of all candidates, and must release that memory before it waits to be elected.
 func TestWaitingCandidatesHoldNoMemory(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
-	c, value := v3electionpb.NewElectionClient(s.conn), make([]byte, 10*budget.MaxUnreservedMessageBytes)
+	c, value := v3electionpb.NewElectionClient(s.conn), make([]byte, 10*budget.MaxBudgetExemptBytes)
 	steps := &script{t: t, ctx: t.Context(), conn: s.conn}
 	var waiting []<-chan asyncResult
 	for lease := range int64(4) {

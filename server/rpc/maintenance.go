@@ -39,10 +39,10 @@ const (
 	headerLastLogTerm  = "metastore-log-term"
 	// This header holds the last log index and term of every Raft group except the default keyspace's (see
 	// Server.formatGroupLogPositions).
-	headerOtherGroupLogEnds = "metastore-other-logs"
-	headerMemberSettings    = "metastore-settings" // holds Options.MemberSettingsSummary
-	headerFeatureLevel      = "metastore-level"    // holds the cluster's feature level
-	headerWriteFingerprint  = "metastore-written"  // holds a hash that changes with tenant writes and auth changes
+	headerGroupLogPositions   = "metastore-other-logs"
+	headerMemberSettings      = "metastore-settings" // holds Options.MemberSettingsSummary
+	headerFeatureLevel        = "metastore-level"    // holds the cluster's feature level
+	headerKeyspaceAndAuthHash = "metastore-written"  // holds a hash that changes with tenant writes and auth changes
 )
 
 // setStatusHeaders adds MetaStore's own gRPC headers, such as the member ID and the last Raft log index, to a
@@ -58,13 +58,13 @@ func (s *Server) setStatusHeaders(ctx context.Context) {
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerClusterID, number(st.ClusterID), headerMemberID, number(st.ID),
 		headerMetaStoreVersion, Version, headerCommitIndex, number(st.CommitIndex),
 		headerFeatureLevel, number(uint64(s.backend.Keyspace().FeatureLevel())),
-		headerLastLogIndex, number(index), headerLastLogTerm, number(term), headerOtherGroupLogEnds, s.formatGroupLogEnds(), headerMemberSettings, s.opts.MemberSettingsSummary, headerWriteFingerprint, s.writeFingerprint()))
+		headerLastLogIndex, number(index), headerLastLogTerm, number(term), headerGroupLogPositions, s.formatGroupLogPositions(), headerMemberSettings, s.opts.MemberSettingsSummary, headerKeyspaceAndAuthHash, s.keyspaceAndAuthStateHash()))
 }
 
 // formatGroupLogPositions formats the last log entry of each Raft group as group:term/index, omitting the
 // default keyspace's group. For example, "2:7/31 3:6/40" means that the log of group 2 ends at index 31 in
 // term 7.
-func (s *Server) formatGroupLogEnds() string {
+func (s *Server) formatGroupLogPositions() string {
 	var logs []string
 	if s.keyspaceRouter != nil {
 		for _, g := range s.opts.Keyspaces.GroupStatus() {
@@ -76,10 +76,10 @@ func (s *Server) formatGroupLogEnds() string {
 	return strings.Join(logs, " ")
 }
 
-// writeFingerprint returns a hash that changes with every write to a tenant keyspace and with every change to
+// keyspaceAndAuthStateHash returns a hash that changes with every write to a tenant keyspace and with every change to
 // users or roles. Clients cannot detect these changes from the revision in a Status response, which covers
 // only the keys of the default keyspace.
-func (s *Server) writeFingerprint() string {
+func (s *Server) keyspaceAndAuthStateHash() string {
 	sum := fnv.New64a()
 	add := func(id state.KeyspaceID, revision int64, users uint64) {
 		_, _ = fmt.Fprintln(sum, id, revision, users) // writing to a hash cannot fail
@@ -88,7 +88,7 @@ func (s *Server) writeFingerprint() string {
 	if s.keyspaceRouter != nil {
 		// Include keyspace deletions in the hash. Otherwise, deleting and undeleting a keyspace would leave
 		// the hash unchanged, although a backup taken in between lacks that keyspace.
-		if last := s.opts.Keyspaces.LastDeletion(); last > 0 {
+		if last := s.opts.Keyspaces.LastKeyspaceDeletionIndex(); last > 0 {
 			add(0, int64(last), 0)
 		}
 		for _, k := range s.opts.Keyspaces.Keyspaces() {
@@ -159,7 +159,7 @@ func (s *maintenanceServer) runThrottledHash(ctx context.Context, duration prome
 		return withSemaphoreSlot(ctx, s.hashSemaphore, func() error {
 			defer func(begin time.Time) { duration.Observe(time.Since(begin).Seconds()) }(time.Now())
 			k := s.backend.Keyspace()
-			return k.RetryWhileDeleting(ctx, func() error {
+			return k.RetryWhileDeletePending(ctx, func() error {
 				pacer := pace.New(hashCPUShare, s.activityCounter)
 				return hash(k, func() error { return pacer.Pause(ctx) })
 			})

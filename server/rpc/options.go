@@ -30,7 +30,7 @@ type Options struct {
 	// ResponseBudgetBytes limits the total size of responses that are being built or sent; further requests
 	// wait briefly and are then rejected. The default is 4 GiB.
 	//
-	// Messages of up to budget.MaxUnreservedMessageBytes count against neither limit.
+	// Messages of up to budget.MaxBudgetExemptBytes count against neither limit.
 	RequestBudgetBytes, ResponseBudgetBytes int64
 	// MaxWriteResponseBytes is the size limit for the response to a write. If the limit for read responses,
 	// which derives from ResponseBudgetBytes, is higher, that limit applies instead. Writes may need the
@@ -58,7 +58,7 @@ type Options struct {
 	SnapshotUploadDir string
 	// ClusterStartUnixMillis is when the cluster first started after it was created, restored or forced into
 	// a new cluster, or 0 if unknown. The change feed reports it as ChangesResponse.DataSince.
-	DataSinceUnixMillis int64
+	ClusterStartUnixMillis int64
 	// MemberSettingsSummary describes this member's configuration, and is sent in a header of Status
 	// responses.
 	MemberSettingsSummary string

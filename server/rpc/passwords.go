@@ -22,10 +22,10 @@ type passwordLimiter struct {
 	memberSemaphore, keyspaceSemaphore chan struct{}
 }
 
-// minLoginTimeRemaining is the time that an Authenticate RPC is assumed to need for hashing the password and
+// minTimeToAuthenticate is the time that an Authenticate RPC is assumed to need for hashing the password and
 // responding. A queued RPC with less time left before its deadline would probably time out, so it fails early
 // and lets the next one run.
-const minLoginTimeRemaining = 500 * time.Millisecond
+const minTimeToAuthenticate = 500 * time.Millisecond
 
 func newPasswordLimiter() passwordLimiter {
 	n := max(runtime.GOMAXPROCS(0)/2, 1)
@@ -45,7 +45,7 @@ func (p passwordLimiter) runHash(ctx context.Context, hash func() error) error {
 	queuedAt := time.Now()
 	return withSemaphoreSlot(ctx, p.keyspaceSemaphore, func() error {
 		return withSemaphoreSlot(ctx, p.memberSemaphore, func() error {
-			if end, ok := ctx.Deadline(); ok && time.Until(end) < min(minLoginTimeRemaining, time.Since(queuedAt)) {
+			if end, ok := ctx.Deadline(); ok && time.Until(end) < min(minTimeToAuthenticate, time.Since(queuedAt)) {
 				return context.DeadlineExceeded
 			}
 			pace.SignalLongTask()

@@ -34,7 +34,7 @@ func (s *Server) propose(ctx context.Context, kind state.CommandKind, r proto.Me
 
 // proposeAs is like propose, for a caller that is already identified.
 //
-// If the handler runs on the goroutine that reads the connection, proposeAs returns errSuspended instead of
+// If the handler runs on the goroutine that reads the connection, proposeAs returns errWouldBlock instead of
 // blocking. The response is then sent directly to the client once the command is applied, so such a handler
 // cannot modify it.
 func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message) (proto.Message, error) {
@@ -73,7 +73,7 @@ func (s *Server) buildCommand(ctx context.Context, identity auth.Identity, kind 
 	if err := s.checkNoSpaceAlarm(ctx, r); err != nil {
 		return c, err
 	}
-	c.RewrittenValueBytes, err = s.checkReusedValues(ctx, identity, r)
+	c.RewrittenValueBytes, err = s.checkReusedValueSize(ctx, identity, r)
 	return c, err
 }
 
@@ -94,7 +94,7 @@ func (s *Server) finishProposal(ctx context.Context, kind state.CommandKind, beg
 		reservation := responseReservation(ctx)
 		res.Err = res.DeferredReads.CompleteResponse(func(sizeBytes int) error { return reservation.GrowUpTo(s.opts.MaxWriteResponseBytes, sizeBytes) })
 	}
-	m, err := s.proposalResponse(res, err)
+	m, err := s.responseFromProposalResult(res, err)
 	s.requestMetrics.ObserveProposal(kind, time.Since(begin), err)
 	return m, err
 }
@@ -102,8 +102,8 @@ func (s *Server) finishProposal(ctx context.Context, kind state.CommandKind, beg
 // responseWithHeader is implemented by all responses that have a header.
 type responseWithHeader interface{ GetHeader() *pb.ResponseHeader }
 
-// proposalResponse converts the result of a proposal into the response or error for the client.
-func (s *Server) proposalResponse(res state.CommandResult, err error) (proto.Message, error) {
+// responseFromProposalResult converts the result of a proposal into the response or error for the client.
+func (s *Server) responseFromProposalResult(res state.CommandResult, err error) (proto.Message, error) {
 	if err != nil {
 		s.storeMetrics.failedProposalCount.Add(1)
 		return nil, rpcerr.ToGRPC(err)

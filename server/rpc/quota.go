@@ -59,10 +59,10 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	return rpctypes.ErrGRPCNoSpace
 }
 
-// checkReusedValues returns the total size of the stored values that a request writes again because its puts
+// checkReusedValueSize returns the total size of the stored values that a request writes again because its puts
 // set ignore_value. It returns an error if they exceed the request size limit or the quota.
-func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, r proto.Message) (bytes int, err error) {
-	if !requests.HasIgnoreValuePut(r) {
+func (s *Server) checkReusedValueSize(ctx context.Context, identity auth.Identity, r proto.Message) (bytes int, err error) {
+	if !requests.HasPutWithIgnoreValue(r) {
 		return 0, nil
 	}
 	if err := suspendIfInline(ctx); err != nil { // reading the current values may block on the disk
@@ -76,7 +76,7 @@ func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, 
 	if users.CheckTxn(identity, txn, newLeaseKeysLookup(k)) != nil {
 		return 0, nil // skip this check: apply will deny the request, and failing here would reveal value sizes to an unauthorized caller
 	}
-	reused, err := requests.SumIgnoreValuesInTxn(k.KV(), txn)
+	reused, err := requests.SumReusedValuesInTxn(k.KV(), txn)
 	if err != nil {
 		return 0, rpcerr.ToGRPC(err)
 	}

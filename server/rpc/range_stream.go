@@ -38,7 +38,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	}
 	c := rangeStreamer{server: s.Server, ctx: stream.Context(), recheckPermission: authz.recheckAuthRevision, nextKey: r.Key, rangeEnd: r.RangeEnd, readRev: r.Revision, remainingKeyCount: r.Limit,
 		chunkRequestOptions: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
-	c.pacer = pace.NewWithHoldPeriod(budget.LongReadCPUShare, s.activityCounter)
+	c.pacer = pace.NewWithCooldown(budget.LongReadCPUShare, s.activityCounter)
 	if c.remainingKeyCount <= 0 {
 		c.remainingKeyCount = math.MaxInt64
 	}
@@ -82,7 +82,7 @@ func (c *rangeStreamer) readKeys(d *budget.Reservation, limit int64, countOnly b
 	// The new state machine either still has the revision or reports that it is compacted.
 	read := c.server.backend.Keyspace().RangeWithoutCount
 	if countOnly {
-		read = c.server.backend.Keyspace().RangeWithReserve
+		read = c.server.backend.Keyspace().RangeWithMemoryLimit
 	}
 	resp, err := read(&pb.RangeRequest{
 		Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, Limit: limit,
@@ -122,7 +122,7 @@ func (c *rangeStreamer) sendAllChunks(send func(any) error) error {
 		if err != nil || last {
 			return err
 		}
-		if err := sleepWithContext(c.ctx, c.pacer.PauseDurationAfter(time.Since(begin))); err != nil {
+		if err := sleepWithContext(c.ctx, c.pacer.PauseDurationForWork(time.Since(begin))); err != nil {
 			return err
 		}
 	}

@@ -23,15 +23,15 @@ type readBatcher struct {
 // readBatch is a set of linearizable reads that share one ReadBarrier call (a ReadIndex round).
 type readBatch struct {
 	reads []*unaryCall
-	// uncanceledReadCount counts the reads that their clients have not canceled.
-	uncanceledReadCount int
+	// activeReadCount counts the reads that their clients have not canceled.
+	activeReadCount int
 	// cancelReadBarrier aborts the batch's ReadBarrier call if all reads in the batch are canceled. It is nil
 	// until that call starts.
 	cancelReadBarrier context.CancelFunc
 }
 
 // waitForReadBarrier blocks until the keyspace contains every write that was acknowledged before the call. A
-// handler that runs on the goroutine that reads the connection gets errSuspended instead, and runs again
+// handler that runs on the goroutine that reads the connection gets errWouldBlock instead, and runs again
 // after the barrier. Other errors can be returned to the client.
 func (b *readBatcher) waitForReadBarrier(ctx context.Context) (err error) {
 	switch c := unaryCallFromContext(ctx); {
@@ -57,7 +57,7 @@ func (b *readBatcher) enqueueRead(c *unaryCall) {
 	}
 	batch := b.pendingBatch
 	batch.reads = append(batch.reads, c)
-	batch.uncanceledReadCount++
+	batch.activeReadCount++
 	first := !b.isServingBatches
 	b.isServingBatches = true
 	b.mu.Unlock()
@@ -81,7 +81,7 @@ func (r *readCancelListener) OnCancel() {
 	r.deferredCall.Respond(nil, context.Canceled)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.batch.uncanceledReadCount--; r.batch.uncanceledReadCount == 0 && r.batch.cancelReadBarrier != nil {
+	if r.batch.activeReadCount--; r.batch.activeReadCount == 0 && r.batch.cancelReadBarrier != nil {
 		r.batch.cancelReadBarrier()
 	}
 }
@@ -108,7 +108,7 @@ func (b *readBatcher) takePendingBatch() (context.Context, *readBatch) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	if batch.cancelReadBarrier = cancel; batch.uncanceledReadCount == 0 {
+	if batch.cancelReadBarrier = cancel; batch.activeReadCount == 0 {
 		cancel()
 	}
 	return ctx, batch
@@ -117,10 +117,10 @@ func (b *readBatcher) takePendingBatch() (context.Context, *readBatch) {
 // serveBatch waits for one ReadBarrier and then reruns the handler of each read in the batch.
 func (b *readBatcher) serveBatch(ctx context.Context, batch *readBatch) {
 	barrierErr := b.server.backend.ReadBarrier(ctx)
-	memory := rangeMemoryPool.Get().(*state.RangeResponseBuffer)
-	defer rangeMemoryPool.Put(memory)
+	memory := rangeResponseBufferPool.Get().(*state.RangeResponseBuffer)
+	defer rangeResponseBufferPool.Put(memory)
 	for _, c := range batch.reads {
-		c.readBarrierDone, c.readBarrierErr, c.rangeScratchMemory = true, barrierErr, memory
+		c.readBarrierDone, c.readBarrierErr, c.rangeResponseBuffer = true, barrierErr, memory
 		if resp, err := c.serve(); c.isSuspended() {
 			c.resumeSuspended()
 		} else {

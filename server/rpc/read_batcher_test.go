@@ -50,7 +50,7 @@ func TestCanceledReadDoesNotFailBatch(t *testing.T) {
 	if err := <-impatient; status.Code(err) != codes.Canceled {
 		t.Errorf("the read that was given up: %v", err)
 	}
-	next(func(r *readBatch) bool { return r.uncanceledReadCount == 0 })
+	next(func(r *readBatch) bool { return r.activeReadCount == 0 })
 	patient := read(t.Context())
 	next(func(r *readBatch) bool { return len(r.reads) == 2 })
 	close(s.hold)

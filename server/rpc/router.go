@@ -37,15 +37,15 @@ type keyspaceRouter struct {
 	keyspacesService *admin.KeyspacesServer
 
 	mu sync.RWMutex
-	// tenantByOriginID caches the tenantAPI of each keyspace that has been used. The key is the keyspace's
+	// tenantByOriginalID caches the tenantAPI of each keyspace that has been used. The key is the keyspace's
 	// original ID, which stays the same when the keyspace moves to another Raft group.
-	tenantByOriginID map[state.KeyspaceID]*tenantAPI
+	tenantByOriginalID map[state.KeyspaceID]*tenantAPI
 
 	clientCATracker *access.CATracker
 }
 
 func newKeyspaceRouter(s *Server) *keyspaceRouter {
-	r := &keyspaceRouter{defaultServer: s, clientCATracker: access.NewCATracker(s.opts.IsTrustedClientCA), tenantByOriginID: map[state.KeyspaceID]*tenantAPI{}}
+	r := &keyspaceRouter{defaultServer: s, clientCATracker: access.NewCATracker(s.opts.IsTrustedClientCA), tenantByOriginalID: map[state.KeyspaceID]*tenantAPI{}}
 	r.keyspacesService = admin.NewKeyspacesServer(s.adminOptions())
 	for _, domain := range s.opts.KeyspaceDomains {
 		r.keyspaceDomains = append(r.keyspaceDomains, "."+strings.Trim(domain, "."))
@@ -114,40 +114,40 @@ func (r *keyspaceRouter) findTenant(name string) *tenantAPI {
 func (r *keyspaceRouter) getOrCreateTenant(k *state.Keyspace) *tenantAPI {
 	origin := r.defaultServer.opts.Keyspaces.OriginalKeyspaceID(k.ID())
 	r.mu.RLock()
-	api := r.tenantByOriginID[origin]
+	api := r.tenantByOriginalID[origin]
 	r.mu.RUnlock()
 	if api != nil {
 		return api
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if api = r.tenantByOriginID[origin]; api == nil {
+	if api = r.tenantByOriginalID[origin]; api == nil {
 		// Evict deleted keyspaces; a full scan is fine, because keyspaces are rarely created or deleted.
-		for id, old := range r.tenantByOriginID {
+		for id, old := range r.tenantByOriginalID {
 			if old.server.backend.Keyspace().IsDeleted() {
-				delete(r.tenantByOriginID, id)
+				delete(r.tenantByOriginalID, id)
 			}
 		}
 		api = newTenantAPI(r.defaultServer, k)
-		r.tenantByOriginID[origin] = api
+		r.tenantByOriginalID[origin] = api
 	}
 	return api
 }
 
-// rejectedCount returns how many requests and watchers this member has rejected because of the keyspace's
+// rejectedRequestCount returns how many requests and watchers this member has rejected because of the keyspace's
 // limits. It returns 0, without creating a tenantAPI, for a keyspace that has not been used.
-func (r *keyspaceRouter) rejectedCount(k *state.Keyspace) uint64 {
+func (r *keyspaceRouter) rejectedRequestCount(k *state.Keyspace) uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if api := r.tenantByOriginID[r.defaultServer.opts.Keyspaces.OriginalKeyspaceID(k.ID())]; api != nil {
-		return api.rejectedCount.Load()
+	if api := r.tenantByOriginalID[r.defaultServer.opts.Keyspaces.OriginalKeyspaceID(k.ID())]; api != nil {
+		return api.rejectedRequestCount.Load()
 	}
 	return 0
 }
 
-// awaitTenant returns the API of the named keyspace. The keyspace may just have been created through another
+// resolveTenant returns the API of the named keyspace. The keyspace may just have been created through another
 // member, so this member catches up before it reports that the keyspace does not exist.
-func (r *keyspaceRouter) awaitTenant(ctx context.Context, name string) (*tenantAPI, error) {
+func (r *keyspaceRouter) resolveTenant(ctx context.Context, name string) (*tenantAPI, error) {
 	if api := r.findTenant(name); api != nil {
 		return api, nil
 	}
@@ -206,7 +206,7 @@ func bindUnaryHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandle
 // serviceForStreamMethod returns the tenant's implementation of the service that a streaming method belongs to.
 func (a *tenantAPI) serviceForStreamMethod(method string) (any, error) {
 	if method == metastorepb.Keyspaces_Import_FullMethodName {
-		return a.keyspaceRouter.keyspacesService.ForTenantRestore(adminTenant{a}), nil
+		return a.keyspaceRouter.keyspacesService.ForTenantRestore(tenantServerAdapter{a}), nil
 	}
 	if s := a.serviceByName[strings.TrimPrefix(path.Dir(method), "/")]; s != nil {
 		return s, nil

@@ -52,8 +52,8 @@ type Server struct {
 	// hashLock is held while a Hash or HashKV RPC runs for this keyspace. hashSemaphore is shared by all
 	// keyspaces, and limits how many such RPCs run concurrently on the member.
 	hashLock, hashSemaphore chan struct{}
-	// changesReadSemaphore limits the concurrent change feed reads.
-	changesReadSemaphore chan struct{}
+	// changeFeedReadSemaphore limits the concurrent change feed reads.
+	changeFeedReadSemaphore chan struct{}
 	// requestMemoryBudget and responseMemoryBudget bound the memory of RPCs across all keyspaces.
 	requestMemoryBudget, responseMemoryBudget *budget.Budget
 	passwordLimiter                           passwordLimiter
@@ -72,7 +72,7 @@ func New(b Backend, o Options) (*Server, error) {
 		backend: b, opts: o.withDefaults(), jwtClock: time.Now, healthServer: health.NewServer(), codec: codec.New(), passwordLimiter: newPasswordLimiter(),
 		healthCheckMetrics: httpapi.NewHealthCheckMetrics(), requestMetrics: callmetrics.NewRequestMetrics(), grpcMetrics: callmetrics.NewGRPCMetrics(o.EnableLatencyHistograms),
 		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots),
-		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes), changesReadSemaphore: make(chan struct{}, maxConcurrentChangesReads),
+		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes), changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
 	}
 	s.requestMemoryBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))), s.opts.RequestBudgetBytes, nil)
 	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, s.activityCounter)
@@ -101,17 +101,17 @@ func New(b Backend, o Options) (*Server, error) {
 // serves this API. c performs the TLS handshakes.
 func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver.Options {
 	return grpcserver.Options{
-		Credentials:                c,
-		Codec:                      s.codec,
-		MaxRecvMessageBytes:        s.opts.MaxRequestBytes + requestOverheadBytes,
-		MaxConcurrentStreams:       s.opts.MaxConcurrentStreams,
-		KeepaliveEnforcement:       keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
-		Keepalive:                  keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
-		MaxInlineRequestBytes:      budget.MaxUnreservedMessageBytes,
-		MaxUnreservedResponseBytes: s.opts.ResponseBudgetBytes / 4,
-		InlineFactoryByMethod:      s.inlineHandlerFactories(),
-		SendTimeoutStreamMethods:   []string{pb.KV_RangeStream_FullMethodName},
-		UnaryInterceptor:           s.unaryInterceptor,
+		Credentials:                  c,
+		Codec:                        s.codec,
+		MaxRecvMessageBytes:          s.opts.MaxRequestBytes + requestOverheadBytes,
+		MaxConcurrentStreams:         s.opts.MaxConcurrentStreams,
+		KeepaliveEnforcement:         keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
+		Keepalive:                    keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
+		MaxInlineRequestBytes:        budget.MaxBudgetExemptBytes,
+		MaxUnbudgetedResponseBytes:   s.opts.ResponseBudgetBytes / 4,
+		InlineFactoryByMethod:        s.inlineHandlerFactories(),
+		StreamMethodsWithSendTimeout: []string{pb.KV_RangeStream_FullMethodName},
+		UnaryInterceptor:             s.unaryInterceptor,
 		StreamInterceptor: func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 			return s.grpcMetrics.ServeAndCountStream(srv, ss, info.FullMethod, func(srv any, ss grpc.ServerStream) error { return s.streamInterceptor(srv, ss, info, next) })
 		},

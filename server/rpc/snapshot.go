@@ -25,9 +25,9 @@ const (
 	// snapshotIdleTimeout is how long a client may stop reading its snapshot. A backup uploads the snapshot
 	// while receiving it, and may retry the upload of one part for 14 minutes.
 	snapshotIdleTimeout = 15 * time.Minute
-	// retentionCheckInterval is how often the server checks whether a snapshot that is being sent keeps too
+	// retainedSpaceCheckInterval is how often the server checks whether a snapshot that is being sent keeps too
 	// much compacted data from being reclaimed.
-	retentionCheckInterval = 100 * time.Millisecond
+	retainedSpaceCheckInterval = 100 * time.Millisecond
 )
 
 // errSnapshotEngineClosed is returned if the storage engine is closed while a snapshot is being sent.
@@ -38,7 +38,7 @@ const snapshotCPUShare = 0.2
 
 // Snapshot streams the state of this member as an etcd database file.
 func (s *maintenanceServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
-	ctx := withCallerCache(stream.Context())
+	ctx := withIdentityCache(stream.Context())
 	if err := s.authorizeRequest(ctx, r); err != nil {
 		return err
 	}
@@ -63,13 +63,13 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 	}
 	defer func(begin time.Time) { s.requestMetrics.SnapshotDuration.Observe(time.Since(begin).Seconds()) }(time.Now())
 	k := s.backend.Keyspace()
-	err := k.RetryWhileDeleting(ctx, func() error {
+	err := k.RetryWhileDeletePending(ctx, func() error {
 		view, err := k.Snapshot()
 		if err != nil {
 			return err
 		}
 		defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
-		return s.superviseSnapshot(ctx, func(ctx context.Context, progress func()) error {
+		return s.streamSnapshotWithLimits(ctx, func(ctx context.Context, progress func()) error {
 			snapshot, err := etcdsnap.NewStreamer(ctx, view, pace.New(snapshotCPUShare, s.activityCounter))
 			if err != nil {
 				return err
@@ -96,22 +96,22 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 	return rpcerr.ToGRPC(err)
 }
 
-// superviseSnapshot calls stream to send a snapshot. It returns early if the client stops reading, or if the
+// streamSnapshotWithLimits calls stream to send a snapshot. It returns early if the client stops reading, or if the
 // snapshot keeps too much compacted data from being reclaimed. stream must call progress before each send;
 // the first call starts the idle timeout.
 //
 // A blocked send is interrupted only when the gRPC handler returns. stream therefore runs on its own
 // goroutine, which continues after an early return until its send fails.
-func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.Context, progress func()) error) error {
+func (s *Server) streamSnapshotWithLimits(ctx context.Context, stream func(ctx context.Context, progress func()) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	limit := newSnapshotRetentionLimit(s.opts.QuotaBytes, s.totalEngineSize())
+	limit := newSnapshotRetainedSpaceLimit(s.opts.QuotaBytes, s.totalEngineSize())
 	idle := time.NewTimer(snapshotIdleTimeout)
 	idle.Stop()
 	defer idle.Stop()
 	done := make(chan error, 1)
 	go func() { done <- stream(ctx, func() { idle.Reset(snapshotIdleTimeout) }) }()
-	tick := time.NewTicker(retentionCheckInterval)
+	tick := time.NewTicker(retainedSpaceCheckInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -123,9 +123,9 @@ func TestRetentionLimit(t *testing.T) {
 		"no quota, exceeds the spare space": {-1, [][3]int64{{600, 600, 150}, {800, 600, 150}}, true},
 	} {
 		size := func(i int) engine.SpaceUsage {
-			return engine.SpaceUsage{TotalBytes: c.sizes[i][0] << 20, UsedBytes: c.sizes[i][1] << 20, AllowedUnusedBytes: c.sizes[i][2] << 20}
+			return engine.SpaceUsage{TotalBytes: c.sizes[i][0] << 20, UsedBytes: c.sizes[i][1] << 20, QuotaExemptUnusedBytes: c.sizes[i][2] << 20}
 		}
-		limit := newSnapshotRetentionLimit(c.quota<<20, size(0))
+		limit := newSnapshotRetainedSpaceLimit(c.quota<<20, size(0))
 		var err error
 		for i := 1; i < len(c.sizes) && err == nil; i++ {
 			err = limit.checkRetainedSpace(size(i))

@@ -42,7 +42,7 @@ func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Str
 		return h.routeErr
 	}
 	if h.isTenantKeyspace {
-		api, err := s.keyspaceRouter.awaitTenant(ss.Context(), h.keyspaceName)
+		api, err := s.keyspaceRouter.resolveTenant(ss.Context(), h.keyspaceName)
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Str
 	if s.backend.Status().IsLearner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if err := h.countAndValidateCall(s.backend.Status().LeaderID); err != nil {
+	if err := h.recordAndValidateRequest(s.backend.Status().LeaderID); err != nil {
 		return err
 	}
 	if !s.backend.IsCaughtUp() && info.FullMethod != healthpb.Health_Watch_FullMethodName {

@@ -34,8 +34,8 @@ type tenantAPI struct {
 	exportSemaphore chan struct{}
 	// restoreLock is held while the tenant restores the keyspace through this member.
 	restoreLock chan struct{}
-	// rejectedCount counts the requests and watchers that were rejected by the keyspace's limits.
-	rejectedCount atomic.Uint64
+	// rejectedRequestCount counts the requests and watchers that were rejected by the keyspace's limits.
+	rejectedRequestCount atomic.Uint64
 
 	cachedPolicy atomic.Pointer[access.Policy] // the last result of accessPolicy
 	// httpHandlerOnce creates cachedHTTPHandler on the first HTTP request.
@@ -48,7 +48,7 @@ func newTenantAPI(base *Server, k *state.Keyspace) *tenantAPI {
 	s := &Server{
 		backend: base.opts.Keyspaces.BackendFor(k), opts: base.opts, requestMetrics: base.requestMetrics, codec: base.codec, grpcMetrics: base.grpcMetrics, jwtClock: base.jwtClock,
 		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, 1), healthServer: base.healthServer, healthCheckMetrics: base.healthCheckMetrics,
-		hashLock: make(chan struct{}, 1), hashSemaphore: base.hashSemaphore, changesReadSemaphore: make(chan struct{}, maxConcurrentChangesReads),
+		hashLock: make(chan struct{}, 1), hashSemaphore: base.hashSemaphore, changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
 		requestMemoryBudget: base.requestMemoryBudget, responseMemoryBudget: base.responseMemoryBudget, passwordLimiter: base.passwordLimiter.newTenantLimiter(), tenantAPI: a,
 	}
 	s.storeMetrics, s.leaderLossMonitor, s.readBatcher.server = &storeMetricsCollector{server: s}, leaderLossMonitor{backend: s.backend, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
@@ -103,7 +103,7 @@ func (c *unaryCall) routeToKeyspace() error {
 		return h.routeErr
 	}
 	if c.server.tenantAPI == nil {
-		api, err := c.server.keyspaceRouter.awaitTenant(c, c.metadata.keyspaceName)
+		api, err := c.server.keyspaceRouter.resolveTenant(c, c.metadata.keyspaceName)
 		if err != nil {
 			return err
 		}
@@ -134,16 +134,16 @@ func (c *unaryCall) routeToKeyspace() error {
 // admitCall checks the client certificate of an RPC and reserves its rate limit tokens.
 func (a *tenantAPI) admitCall(c *unaryCall) error {
 	r := a.accessPolicy()
-	if r != c.metadata.certAcceptedByPolicy.Load() {
+	if r != c.metadata.policyAtLastCertCheck.Load() {
 		if err := a.checkClientCert(c, false); err != nil {
 			return err
 		}
-		c.metadata.certAcceptedByPolicy.Store(r)
+		c.metadata.policyAtLastCertCheck.Store(r)
 	}
 	req := c.request.(proto.Message)
 	tokens, wait, err := r.ReserveRequestTokens(a.server.rateLimitCostBytes(req))
 	if err != nil {
-		a.rejectedCount.Add(1)
+		a.rejectedRequestCount.Add(1)
 		return err
 	}
 	if mayReturnManyKeys(req) {
@@ -179,21 +179,21 @@ func (a *tenantAPI) translateErrorIfDeleted(err error) error {
 type tenantStream struct {
 	grpc.ServerStream
 	tenant *tenantAPI
-	// certAcceptedByPolicy is the keyspace's access policy at the time the client's certificate was last
+	// policyAtLastCertCheck is the keyspace's access policy at the time the client's certificate was last
 	// accepted. The certificate is checked again only after the policy changes.
-	certAcceptedByPolicy atomic.Pointer[access.Policy]
+	policyAtLastCertCheck atomic.Pointer[access.Policy]
 }
 
 // recheckClientCert verifies the client's certificate again if the access policy has changed.
 func (s *tenantStream) recheckClientCert() error {
 	r := s.tenant.accessPolicy()
-	if r == s.certAcceptedByPolicy.Load() {
+	if r == s.policyAtLastCertCheck.Load() {
 		return nil
 	}
 	if err := s.tenant.checkClientCert(s.Context(), true); err != nil {
 		return err
 	}
-	s.certAcceptedByPolicy.Store(r)
+	s.policyAtLastCertCheck.Store(r)
 	return nil
 }
 
@@ -227,7 +227,7 @@ func (a *tenantAPI) admitWatcher() bool {
 	if limit < 0 || int64(a.server.backend.Hub().WatcherCount()) < limit {
 		return true
 	}
-	a.rejectedCount.Add(1)
+	a.rejectedRequestCount.Add(1)
 	return false
 }
 

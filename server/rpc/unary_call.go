@@ -55,8 +55,8 @@ type unaryCallInfo struct {
 	accessPolicy *access.Policy
 }
 
-// initAndCount initializes c for an RPC that s has received, and counts the RPC in the gRPC metrics.
-func (c *unaryCall) initAndCount(ctx context.Context, s *Server, h *callMetadata, request any, handler grpc.UnaryHandler) {
+// initAndRecordStart initializes c for an RPC that s has received, and counts the RPC in the gRPC metrics.
+func (c *unaryCall) initAndRecordStart(ctx context.Context, s *Server, h *callMetadata, request any, handler grpc.UnaryHandler) {
 	h.methodMetrics.RPCsStarted.Inc()
 	h.methodMetrics.MessagesReceived.Inc()
 	*c = unaryCall{
@@ -68,7 +68,7 @@ func (c *unaryCall) initAndCount(ctx context.Context, s *Server, h *callMetadata
 // unaryInterceptor serves a unary RPC that runs on its own goroutine from the start.
 func (s *Server) unaryInterceptor(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	c := new(unaryCall)
-	c.initAndCount(ctx, s, s.parseCallMetadata(ctx, info.FullMethod, "unary"), request, handler)
+	c.initAndRecordStart(ctx, s, s.parseCallMetadata(ctx, info.FullMethod, "unary"), request, handler)
 	return c.finishCall(c.serve())
 }
 
@@ -118,7 +118,7 @@ func (c *unaryCall) checkAdmission() error {
 	if st.LeaderID == 0 && c.isInline() {
 		return c.suspend(needsGoroutine)
 	}
-	if err := c.metadata.countAndValidateCall(st.LeaderID); err != nil {
+	if err := c.metadata.recordAndValidateRequest(st.LeaderID); err != nil {
 		return err
 	}
 	return s.authorizeRequest(c, c.request)

@@ -36,7 +36,7 @@ const watchReplayCPUShare = 0.05
 // Watch sends responses on the handler's goroutine. A second goroutine reads the requests and exits when the
 // RPC ends.
 func (s *watchServer) Watch(stream watchStream) error {
-	ctx, cancel := context.WithCancelCause(withCallerCache(stream.Context()))
+	ctx, cancel := context.WithCancelCause(withIdentityCache(stream.Context()))
 	defer cancel(nil)
 	events := s.backend.Hub().NewStream()
 	go func() {
@@ -181,7 +181,7 @@ func sendWatchFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchRespo
 		CompactRevision: r.CompactRevision, CancelReason: r.CancelReason, Fragment: true,
 	})
 	for len(events) > 0 {
-		n := countFittingEvents(events, limit-empty)
+		n := countEventsWithinSize(events, limit-empty)
 		part := &pb.WatchResponse{
 			Header: r.Header, WatchId: r.WatchId, Created: r.Created, Canceled: r.Canceled,
 			CompactRevision: r.CompactRevision, CancelReason: r.CancelReason,
@@ -195,9 +195,9 @@ func sendWatchFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchRespo
 	return nil
 }
 
-// countFittingEvents returns how many leading events fit into less than limit bytes of a response, but at
+// countEventsWithinSize returns how many leading events fit into less than limit bytes of a response, but at
 // least one.
-func countFittingEvents(events []*mvccpb.Event, limit int) int {
+func countEventsWithinSize(events []*mvccpb.Event, limit int) int {
 	size := 0
 	for i, ev := range events {
 		size += 1 + protowire.SizeBytes(proto.Size(ev)) // events are field 11, whose tag takes one byte

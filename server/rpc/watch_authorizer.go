@@ -20,8 +20,8 @@ type watchAuthorizer struct {
 	ctx    context.Context
 	// callerIdentity caches the caller's identity.
 	callerIdentity auth.Identity
-	// identityAuthVersion is the version of the users and roles for which callerIdentity is valid.
-	identityAuthVersion authVersion
+	// authVersionOfIdentity is the version of the users and roles for which callerIdentity is valid.
+	authVersionOfIdentity authVersion
 }
 
 // authVersion identifies one version of a keyspace's users and roles.
@@ -48,17 +48,17 @@ func (w *watchAuthorizer) authorizeResponse(r watch.Response) error {
 		if !users.Enabled() || r.Watcher.UserData == now {
 			return nil
 		}
-		if w.identityAuthVersion != now {
+		if w.authVersionOfIdentity != now {
 			identity, err := w.server.identifyCaller(w.ctx)
 			if err != nil || identity.User == "" {
 				return errWatchNeedsReauth
 			}
-			w.callerIdentity, w.identityAuthVersion = identity, now
+			w.callerIdentity, w.authVersionOfIdentity = identity, now
 		}
 		key, end := r.Watcher.Range()
 		err := users.CheckRead(w.callerIdentity, watchStartKey(key), end)
 		if errors.Is(err, auth.ErrOldAuthRevision) {
-			w.identityAuthVersion = authVersion{}
+			w.authVersionOfIdentity = authVersion{}
 			if w.server.backend.Keyspace().Auth() == users {
 				return errWatchNeedsReauth
 			}

@@ -21,10 +21,10 @@ import (
 // need different Leases.
 const defaultLeaseName = "metastore-operator.metastore.io"
 
-// dedicatedLeaseLock is the leader election lock for an operator with a custom Lease name. During an upgrade,
+// customLeaseLock is the leader election lock for an operator with a custom Lease name. During an upgrade,
 // an older pod of the same Deployment may still hold the default Lease. The lock cannot be acquired until
 // that pod releases the default Lease, so that both pods never lead at the same time.
-type dedicatedLeaseLock struct {
+type customLeaseLock struct {
 	resourcelock.Interface
 	defaultLeaseClient coordinationv1client.LeaseInterface
 	now                func() time.Time
@@ -48,12 +48,12 @@ func newLeaderElectionLock(config *rest.Config, o options) (resourcelock.Interfa
 		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.leaseName, err)
 	}
 	namespace, _, _ := strings.Cut(lock.Describe(), "/")
-	return dedicatedLeaseLock{Interface: lock, defaultLeaseClient: client.Leases(namespace), now: time.Now}, nil
+	return customLeaseLock{Interface: lock, defaultLeaseClient: client.Leases(namespace), now: time.Now}, nil
 }
 
 // Get implements resourcelock.Interface. It returns an error while a pod of the same Deployment holds the
 // default Lease, which keeps this operator from becoming the leader.
-func (l dedicatedLeaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+func (l customLeaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	shared, err := l.defaultLeaseClient.Get(ctx, defaultLeaseName, metav1.GetOptions{})
 	// A Forbidden error is ignored, because RBAC may allow access only to the operator's own Lease.
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
@@ -66,7 +66,7 @@ func (l dedicatedLeaseLock) Get(ctx context.Context) (*resourcelock.LeaderElecti
 }
 
 // heldBySameDeployment reports whether a pod of this operator's Deployment holds a Lease.
-func (l dedicatedLeaseLock) heldBySameDeployment(lease *coordinationv1.Lease) bool {
+func (l customLeaseLock) heldBySameDeployment(lease *coordinationv1.Lease) bool {
 	s := lease.Spec
 	if s.HolderIdentity == nil || s.RenewTime == nil || s.LeaseDurationSeconds == nil {
 		return false

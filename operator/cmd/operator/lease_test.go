@@ -38,7 +38,7 @@ func TestAnUpgradedOperatorWaitsForTheOneThatItReplaces(t *testing.T) {
 		lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds = &c.holder, new(int32(15))
 		lease.Spec.RenewTime = &metav1.MicroTime{Time: now.Add(-c.renewed)}
 		client := fake.NewClientset(lease)
-		l := dedicatedLeaseLock{Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: func() time.Time { return now }}
+		l := customLeaseLock{Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: func() time.Time { return now }}
 		if _, _, err := l.Get(t.Context()); (err == nil) != c.free {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -52,7 +52,7 @@ func TestAnUnreadableSharedLeaseIsNotFree(t *testing.T) {
 	} {
 		client := fake.NewClientset()
 		client.PrependReactor("get", "leases", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, failure })
-		l := dedicatedLeaseLock{Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: time.Now}
+		l := customLeaseLock{Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: time.Now}
 		if _, _, err := l.Get(t.Context()); (err == nil) != isFree {
 			t.Errorf("%v: got %v", failure, err)
 		}

@@ -37,7 +37,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup
 		err = r.executeAction(ctx, o, backup.RemoveFinalizer)
 	}
 	if err != nil {
-		if !kube.IsStaleObservation(err) {
+		if !kube.IsStaleReadError(err) {
 			r.EventRecorder.Eventf(o.backup, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
@@ -68,7 +68,7 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 	case backup.CreateDestinationPVC:
 		return r.createObject(ctx, resources.NewDestinationPVC(b.Namespace, b.Spec.Destination.PVC))
 	case backup.StartBackupJob:
-		if err := r.checkCacheFresh(ctx, b); err != nil {
+		if err := r.checkCachedBackupIsCurrent(ctx, b); err != nil {
 			return err
 		}
 		remainingSeconds := int64(o.plannerState.CreatedAt.Add(o.plannerState.ActiveDeadline).Sub(o.plannerState.Now) / time.Second)
@@ -93,10 +93,10 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 	return fmt.Errorf("unknown action: %s", a)
 }
 
-// checkCacheFresh returns kube.ErrStaleObservation if the cached MetaStoreBackup differs from the one in the
+// checkCachedBackupIsCurrent returns kube.ErrStaleObservation if the cached MetaStoreBackup differs from the one in the
 // API server. Right after the operator becomes leader, its cache may show a finished backup as unfinished
 // although the Job is already deleted, and the backup would then run again.
-func (r *Reconciler) checkCacheFresh(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
+func (r *Reconciler) checkCachedBackupIsCurrent(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
 	latest, err := kube.GetOrNil(ctx, r.APIReader, b, b.Name, &v1alpha1.MetaStoreBackup{})
 	if err == nil && (latest == nil || latest.ResourceVersion != b.ResourceVersion) {
 		return kube.ErrStaleObservation

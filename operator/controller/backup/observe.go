@@ -80,7 +80,7 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 	}
 	o.jobImage = r.imageForJob(o)
 	if starting {
-		return o, r.observeInputs(ctx, o)
+		return o, r.observeJobDependencies(ctx, o)
 	}
 	if w.ArtifactDeleteJob == nil {
 		if err := r.observeOtherBackups(ctx, o); err != nil {
@@ -90,10 +90,10 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 	return o, r.observeDestinationPVC(ctx, o)
 }
 
-// observeInputs looks up the destination PVC, the Secrets and the member endpoints that the backup Job needs.
-func (r *Reconciler) observeInputs(ctx context.Context, o *observedBackup) error {
-	found, err := r.newInputsQuery(o).ResolveInputs(ctx)
-	o.memberConnection, o.plannerState.StartBlocker = found.MemberConnection, found.StartBlocker
+// observeJobDependencies looks up the destination PVC, the Secrets and the member endpoints that the backup Job needs.
+func (r *Reconciler) observeJobDependencies(ctx context.Context, o *observedBackup) error {
+	found, err := r.newBackupPodQuery(o).ResolveInputs(ctx)
+	o.memberConnection, o.plannerState.WaitReason = found.MemberConnection, found.WaitReason
 	o.plannerState.DestinationPVCMissing, o.plannerState.DestinationPVCDeleted = found.PVCNeedsCreation, found.PVCDeleted
 	return err
 }
@@ -101,13 +101,13 @@ func (r *Reconciler) observeInputs(ctx context.Context, o *observedBackup) error
 // observeDestinationPVC looks up the PVC that stores the backup's artifact, which a Job must mount to delete
 // the artifact.
 func (r *Reconciler) observeDestinationPVC(ctx context.Context, o *observedBackup) error {
-	found, err := r.newInputsQuery(o).ResolveDestinationPVC(ctx)
-	o.plannerState.StartBlocker, o.plannerState.DestinationPVCDeleted = found.StartBlocker, found.PVCDeleted
+	found, err := r.newBackupPodQuery(o).ResolveDestinationPVC(ctx)
+	o.plannerState.WaitReason, o.plannerState.DestinationPVCDeleted = found.WaitReason, found.PVCDeleted
 	return err
 }
 
-func (r *Reconciler) newInputsQuery(o *observedBackup) inputs.BackupPodQuery {
-	return inputs.BackupPodQuery{CachedReader: r.Client, APIReader: r.APIReader, Owner: o.backup, Spec: &o.backup.Spec, SpecFieldPath: "spec", Cluster: o.cluster}
+func (r *Reconciler) newBackupPodQuery(o *observedBackup) inputs.BackupPodInputsRequest {
+	return inputs.BackupPodInputsRequest{CachedReader: r.Client, APIReader: r.APIReader, Owner: o.backup, Spec: &o.backup.Spec, SpecFieldPath: "spec", Cluster: o.cluster}
 }
 
 // observeOtherBackups determines whether it is safe to delete the stored data of a deleted backup. It finds
@@ -128,7 +128,7 @@ func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup)
 	if err := r.APIReader.List(ctx, list, client.InNamespace(o.backup.Namespace)); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
-	o.plannerState.OtherBackupRemains = slices.ContainsFunc(list.Items, func(b v1alpha1.MetaStoreBackup) bool {
+	o.plannerState.HasOtherCompleteBackup = slices.ContainsFunc(list.Items, func(b v1alpha1.MetaStoreBackup) bool {
 		return b.UID != o.backup.UID && b.DeletionTimestamp == nil && kube.BackupOutcome(&b) == backup.OutcomeComplete &&
 			resources.SameBackupSource(&b.Spec, &o.backup.Spec)
 	})

@@ -73,7 +73,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err := r.Client.Get(ctx, req.NamespacedName, b); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	kube.WarnOfInvalidValues(r.EventRecorder, b)
+	kube.EmitInvalidSpecValueWarning(r.EventRecorder, b)
 	o, err := r.observe(ctx, b)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
@@ -82,8 +82,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	actErr := r.executeAndRecordStep(ctx, o, d)
 	if gone := actErr == nil && d.Action == backup.RemoveFinalizer; !gone {
 		if err := r.updateStatus(ctx, o, d, actErr); err != nil {
-			if kube.IsStaleObservation(err) {
-				return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
+			if kube.IsStaleReadError(err) {
+				return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
 			}
 			return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 		}
@@ -96,20 +96,20 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 func (r *Reconciler) requeueResult(o *observedBackup, d backup.Decision, actErr error) (ctrl.Result, error) {
 	var next time.Duration
 	switch {
-	case kube.IsStaleObservation(actErr):
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
+	case kube.IsStaleReadError(actErr):
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action != backup.NoAction || d.Outcome != "":
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
 	case o.plannerState.Outcome != "" && !o.plannerState.Deleting:
 	case o.plannerState.BackupJob != nil || o.plannerState.ArtifactDeleteJob != nil:
-		next = r.RequeueIntervals.WhileWaiting
+		next = r.RequeueIntervals.WaitingPollInterval
 	default:
-		next = r.RequeueIntervals.WhileIdle
+		next = r.RequeueIntervals.IdlePollInterval
 	}
 	if !d.RequeueAt.IsZero() {
-		until := max(r.RequeueIntervals.AfterStep, d.RequeueAt.Sub(o.plannerState.Now))
+		until := max(r.RequeueIntervals.DelayAfterChange, d.RequeueAt.Sub(o.plannerState.Now))
 		if next == 0 || until < next {
 			next = until
 		}

@@ -33,7 +33,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedBackup, d back
 	if actErr == nil {
 		s.ObservedGeneration = o.backup.Generation
 	}
-	if kube.IsStaleObservation(actErr) {
+	if kube.IsStaleReadError(actErr) {
 		actErr = nil
 	}
 	o.setConditions(s, d, actErr)
@@ -76,7 +76,7 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 	}
 	set(v1alpha1.ConditionReady, kube.FalseCondition(reason, message))
 	present, absent := v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled
-	if h := o.plannerState.StartBlocker; h != nil && h.NeedsUserAction && d.Reason == h.Reason {
+	if h := o.plannerState.WaitReason; h != nil && h.NeedsUserAction && d.Reason == h.Reason {
 		// Report Stalled instead of Reconciling, because the backup cannot start until the user fixes
 		// something.
 		present, absent = absent, present

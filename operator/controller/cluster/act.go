@@ -40,9 +40,9 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedCluste
 func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan.Step) error {
 	switch s.Action {
 	case plan.ApplyObject:
-		return r.applyAndTrackReverts(ctx, o, s.ObjectName, o.objectsToApplyByName[s.ObjectName], "")
+		return r.serverSideApplyObject(ctx, o, s.ObjectName, o.objectsToApplyByName[s.ObjectName], "")
 	case plan.ApplyMemberConfigMap:
-		return r.applyAndTrackReverts(ctx, o, configMapKey(o), r.desiredConfigMap(o), "")
+		return r.serverSideApplyObject(ctx, o, configMapKey(o), r.desiredConfigMap(o), "")
 	case plan.ApplyStatefulSet:
 		return r.applyStatefulSet(ctx, o, s.Replicas)
 	case plan.DeleteStatefulSetKeepPods:
@@ -58,7 +58,7 @@ func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan
 	case plan.CreateBackup:
 		return r.createBackup(ctx, o, s.ObjectName)
 	case plan.RemoveRecoveryApproval:
-		return r.removeRecoveryApproval(ctx, o)
+		return r.removeQuorumRecoveryApproval(ctx, o)
 	case plan.ExpandPVC, plan.RecordMemberIDOnPVC, plan.DeletePVC, plan.StartQuorumRecovery, plan.EndQuorumRecovery, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.ProtectPVCFromPruning,
 		plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.MarkVolumeExpansionFailed:
 		return r.executePVCStep(ctx, o, s)
@@ -90,12 +90,12 @@ func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, r
 			"metadata": map[string]any{"resourceVersion": o.statefulSet.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
 		})
 	}
-	return r.applyAndTrackReverts(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
+	return r.serverSideApplyObject(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
 }
 
-// applyAndTrackReverts writes an object with server-side apply, and counts the write. If another client keeps
+// serverSideApplyObject writes an object with server-side apply, and counts the write. If another client keeps
 // undoing the change, the operator uses that count to back off.
-func (r *Reconciler) applyAndTrackReverts(ctx context.Context, o *observedCluster, name string, desired client.Object, version string) error {
+func (r *Reconciler) serverSideApplyObject(ctx context.Context, o *observedCluster, name string, desired client.Object, version string) error {
 	if err := kube.ServerSideApply(ctx, r.Client, r.APIReader, desired, version); err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (r *Reconciler) executeMemberStep(ctx context.Context, o *observedCluster, 
 
 func (r *Reconciler) removeMember(ctx context.Context, o *observedCluster, s plan.Step) error {
 	err := o.memberClient.RemoveMember(ctx, o.voterEndpoints(), member.ID(s.MemberID))
-	if errors.Is(err, member.ErrNotFound) {
+	if errors.Is(err, member.ErrMemberNotFound) {
 		return nil
 	}
 	return err

@@ -36,7 +36,7 @@ func TestOperatorClientCertificates(t *testing.T) {
 		"a key of another":       {pki.KeyPair{CABundle: good.CABundle, Cert: good.Cert, Key: other.Key}, 1},
 		"an expired certificate": {issue(time.Hour), 1},
 	} {
-		facts := tlsState{extraTrustedCAs: ca.Cert, operatorClientCert: good, publishedCertsByRole: map[resources.CertRole]pki.PublishedKeyPair{resources.RoleAdmin: {KeyPair: c.admin}}}
+		facts := tlsState{extraTrustedCAs: ca.Cert, operatorClientCert: good, mountedCertsByRole: map[resources.CertRole]pki.DeployedKeyPair{resources.RoleAdmin: {KeyPair: c.admin}}}
 		config, err := facts.clientTLSConfig(now.Add(2 * time.Hour))
 		if err != nil || len(config.Certificates) != c.want {
 			t.Errorf("%s: got %+v, %v, want %d certificates", name, config, err, c.want)

@@ -31,24 +31,24 @@ func (r *Reconciler) desiredArchitectures(o *observedCluster) []string {
 	// does not describe custom images. Without the flag, a recreated cluster has no constraint, because its
 	// volumes may be bound to nodes of any architecture.
 	isNew := o.statefulSet == nil && o.currentImage() == ""
-	if len(r.ImageArchitectures) > 0 && (isNew || o.cluster.Spec.Image == "" && o.switchesToImage(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o)))) {
+	if len(r.ImageArchitectures) > 0 && (isNew || o.cluster.Spec.Image == "" && o.isSwitchingToImage(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o)))) {
 		return r.ImageArchitectures
 	}
 	return o.currentArchitectures()
 }
 
-// reportedArchitectures returns status.architectures: the CPU architectures that the StatefulSet allows, or
+// architecturesForStatus returns status.architectures: the CPU architectures that the StatefulSet allows, or
 // will allow once it is created. A restore may provision the first member's volume before the StatefulSet
 // exists, and needs this list to choose a node that the member can run on.
-func (r *Reconciler) reportedArchitectures(o *observedCluster) []string {
+func (r *Reconciler) architecturesForStatus(o *observedCluster) []string {
 	if o.statefulSet == nil {
 		return r.desiredArchitectures(o)
 	}
 	return o.currentArchitectures()
 }
 
-// switchesToImage reports whether the StatefulSet is about to change from a different image to image.
-func (o *observedCluster) switchesToImage(image string) bool {
+// isSwitchingToImage reports whether the StatefulSet is about to change from a different image to image.
+func (o *observedCluster) isSwitchingToImage(image string) bool {
 	if o.statefulSet == nil || o.mustKeepPreviousImage() {
 		// The image does not change while the StatefulSet is being recreated, or while a pre-update backup is
 		// pending.

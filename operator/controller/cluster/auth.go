@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// passwordKey is the data key of the root password, both in the user's Secret and in the operator's copy.
-	passwordKey = corev1.BasicAuthPasswordKey
-	// nextPasswordKey is the data key, in the operator's copy, of the new root password during a rotation.
-	nextPasswordKey = "next"
+	// passwordDataKey is the data key of the root password, both in the user's Secret and in the operator's copy.
+	passwordDataKey = corev1.BasicAuthPasswordKey
+	// pendingPasswordDataKey is the data key, in the operator's copy, of the new root password during a rotation.
+	pendingPasswordDataKey = "next"
 )
 
 // authState is the observed state of the root password.
@@ -32,16 +32,20 @@ type authState struct {
 	firstProblemRecorder
 	// desiredPassword is the root password in the user-provided Secret, or empty if there is none.
 	desiredPassword string
-	// operatorSecret is the Secret in which the operator keeps its copy of the root password. It is nil if
+	// rootPasswordSecret is the Secret in which the operator keeps its copy of the root password. It is nil if
 	// the Secret does not exist or is not needed.
-	operatorSecret *corev1.Secret
+	rootPasswordSecret *corev1.Secret
 	// secretNameConflict is true if the operator cannot store its copy of the root password, because a Secret
 	// that it does not manage already has the required name.
 	secretNameConflict bool
 }
 
-func (a *authState) storedPassword() string { return secretValue(a.operatorSecret, passwordKey) }
-func (a *authState) nextPassword() string   { return secretValue(a.operatorSecret, nextPasswordKey) }
+func (a *authState) storedRootPassword() string {
+	return secretValue(a.rootPasswordSecret, passwordDataKey)
+}
+func (a *authState) pendingRootPassword() string {
+	return secretValue(a.rootPasswordSecret, pendingPasswordDataKey)
+}
 
 // observeAuth reads the Secrets that hold the root password. It makes no API calls for a cluster that has
 // never had authentication enabled.
@@ -52,7 +56,7 @@ func (r *Reconciler) observeAuth(ctx context.Context, o *observedCluster) error 
 	}
 	var actualName string
 	var err error
-	if a.operatorSecret, actualName, err = r.getManagedSecret(ctx, o, resources.RootPasswordSecretName(c.Name), &a.firstProblemRecorder); err != nil {
+	if a.rootPasswordSecret, actualName, err = r.getManagedSecret(ctx, o, resources.RootPasswordSecretName(c.Name), &a.firstProblemRecorder); err != nil {
 		return err
 	}
 	a.secretNameConflict = actualName == ""
@@ -67,10 +71,10 @@ func (r *Reconciler) observeAuth(ctx context.Context, o *observedCluster) error 
 	switch user := secretValue(s, corev1.BasicAuthUsernameKey); {
 	case user != "" && user != "root":
 		a.reportProblem("Secret %s in %s has the username %q; the username must be root or omitted", s.Name, field, user)
-	case secretValue(s, passwordKey) == "":
+	case secretValue(s, passwordDataKey) == "":
 		a.reportProblem("Secret %s in %s has no password; add one under the key password", s.Name, field)
 	default:
-		a.desiredPassword = secretValue(s, passwordKey)
+		a.desiredPassword = secretValue(s, passwordDataKey)
 	}
 	return nil
 }
@@ -83,7 +87,7 @@ func (o *observedCluster) memberCredentials() (member.Credentials, error) {
 		return member.Credentials{}, fmt.Errorf("load the certificates for connecting to members: %w", err)
 	}
 	out := member.Credentials{TLS: config, TokenCacheKey: fmt.Sprintf("%s/%s/%s", o.cluster.Namespace, o.cluster.Name, o.cluster.UID)}
-	for _, password := range []string{o.auth.desiredPassword, o.auth.nextPassword(), o.auth.storedPassword()} {
+	for _, password := range []string{o.auth.desiredPassword, o.auth.pendingRootPassword(), o.auth.storedRootPassword()} {
 		if password != "" && !slices.Contains(out.RootPasswords, password) {
 			out.RootPasswords = append(out.RootPasswords, password)
 		}
@@ -91,15 +95,15 @@ func (o *observedCluster) memberCredentials() (member.Credentials, error) {
 	return out, nil
 }
 
-// syncStoredPassword queues an update of the Secret with the operator's copy of the root password, if that
+// syncRootPasswordSecret queues an update of the Secret with the operator's copy of the root password, if that
 // copy is out of date. It must be called after the members have been queried, because it depends on which
 // password they accept.
-func (r *Reconciler) syncStoredPassword(o *observedCluster) {
+func (r *Reconciler) syncRootPasswordSecret(o *observedCluster) {
 	a, members := &o.auth, o.memberResponses.Auth
 	if a.secretNameConflict {
 		return
 	}
-	stored, next := a.storedPassword(), a.nextPassword()
+	stored, next := a.storedRootPassword(), a.pendingRootPassword()
 	switch desired := a.desiredPassword; {
 	case o.cluster.Spec.Auth == nil:
 		if members.IsKnown && !members.Enabled {
@@ -111,23 +115,23 @@ func (r *Reconciler) syncStoredPassword(o *observedCluster) {
 	case members.AcceptedRootPassword != "":
 		stored, next = members.AcceptedRootPassword, desired
 	}
-	if stored == a.storedPassword() && next == a.nextPassword() {
+	if stored == a.storedRootPassword() && next == a.pendingRootPassword() {
 		return
 	}
 	data := map[string][]byte{}
-	for key, text := range map[string]string{passwordKey: stored, nextPasswordKey: next} {
+	for key, text := range map[string]string{passwordDataKey: stored, pendingPasswordDataKey: next} {
 		if text != "" {
 			data[key] = []byte(text)
 		}
 	}
-	o.queueSecretForApply(r.newResourceBuilder(o).Secret(resources.RootPasswordSecretName(o.cluster.Name), corev1.SecretTypeOpaque, data, secretResourceVersion(a.operatorSecret)))
+	o.queueSecretForApply(r.newResourceBuilder(o).Secret(resources.RootPasswordSecretName(o.cluster.Name), corev1.SecretTypeOpaque, data, secretResourceVersion(a.rootPasswordSecret)))
 }
 
 // toPlannerAuth converts the observed authentication state to the planner's input.
 func (o *observedCluster) toPlannerAuth() plan.AuthState {
 	a, members := &o.auth, o.memberResponses.Auth
 	out := plan.AuthState{
-		EnabledInSpec: o.cluster.Spec.Auth != nil, PasswordAvailable: a.desiredPassword != "" && !a.secretNameConflict, EnabledByOperator: a.storedPassword() != "",
+		EnabledInSpec: o.cluster.Spec.Auth != nil, PasswordAvailable: a.desiredPassword != "" && !a.secretNameConflict, EnabledByOperator: a.storedRootPassword() != "",
 		StatusKnown: members.IsKnown, Enabled: members.Enabled,
 		PasswordAccepted: members.AcceptedRootPassword != "", PasswordUpToDate: members.AcceptedRootPassword != "" && members.AcceptedRootPassword == a.desiredPassword,
 		ProblemReason: plan.ReasonCredentialsMissing, ProblemMessage: a.problemMessage,
@@ -156,7 +160,7 @@ func (o *observedCluster) authStatus() *v1alpha1.AuthStatus {
 	members, old := o.memberResponses.Auth, o.cluster.Status.Auth
 	switch {
 	case members.IsKnown:
-		if o.cluster.Spec.Auth == nil && !members.Enabled && o.auth.storedPassword() == "" {
+		if o.cluster.Spec.Auth == nil && !members.Enabled && o.auth.storedRootPassword() == "" {
 			return nil
 		}
 		return &v1alpha1.AuthStatus{Enabled: members.Enabled}

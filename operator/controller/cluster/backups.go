@@ -62,20 +62,20 @@ func (o *observedCluster) fillBackupState() {
 	if w.Deleting && w.Spec.BackupThenDelete {
 		w.FinalBackup = o.finalBackup()
 	}
-	if u := c.Spec.Update; u != nil && u.PreUpdateBackup != nil && o.imageChanging() {
-		w.PreUpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID, generationOfImageChange(o.statefulSet.Annotations)), backupPurposePreUpdate)
+	if u := c.Spec.Update; u != nil && u.PreUpdateBackup != nil && o.isImageChanging() {
+		w.PreUpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID, generationFromImageAnnotation(o.statefulSet.Annotations)), backupPurposePreUpdate)
 	}
 }
 
 // A cluster can be backed up one final time before it is deleted, and that backup is repeated if clients
 // write in the meantime. These constants limit the repetitions.
 const (
-	maxFinalBackups = 12
-	// maxImmediateFinalBackups is how many times the backup before a cluster's deletion is attempted without
+	maxFinalBackupAttempts = 12
+	// maxFinalBackupAttemptsWithoutDelay is how many times the backup before a cluster's deletion is attempted without
 	// a delay. Later attempts wait for finalBackupRetryDelay, which gives writes such as lease expirations
 	// time to stop.
-	maxImmediateFinalBackups = 3
-	finalBackupRetryDelay    = 10 * time.Minute
+	maxFinalBackupAttemptsWithoutDelay = 3
+	finalBackupRetryDelay              = 10 * time.Minute
 )
 
 // finalBackup returns the state of the backup that must complete before the cluster is deleted. If clients
@@ -84,11 +84,11 @@ const (
 func (o *observedCluster) finalBackup() *plan.RequiredBackup {
 	name := fmt.Sprintf("%s-final-%d", o.cluster.Name, o.cluster.DeletionTimestamp.Unix())
 	newest := o.findBackup(name, backupPurposeDeletion)
-	for n := 2; n <= maxFinalBackups; n++ {
+	for n := 2; n <= maxFinalBackupAttempts; n++ {
 		next := o.findBackup(fmt.Sprintf("%s-%d", name, n), backupPurposeDeletion)
-		needsAnother := !newest.HasAllWrites() && (n <= maxImmediateFinalBackups || !o.plannerState.Now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
+		needsAnother := !newest.HasAllWrites() && (n <= maxFinalBackupAttemptsWithoutDelay || !o.plannerState.Now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
 		if next.State != plan.BackupMissing || needsAnother {
-			newest, next.IsLastAttempt = next, n == maxFinalBackups
+			newest, next.IsLastAttempt = next, n == maxFinalBackupAttempts
 		}
 	}
 	return newest
@@ -102,7 +102,7 @@ func (r *Reconciler) checkBackupArtifacts(ctx context.Context, o *observedCluste
 			continue
 		}
 		i := slices.IndexFunc(o.backups, func(b v1alpha1.MetaStoreBackup) bool { return b.Name == required.Name })
-		cause, err := kube.ExplainLostBackupArtifact(ctx, r.APIReader, &o.backups[i])
+		cause, err := kube.ExplainMissingBackupData(ctx, r.APIReader, &o.backups[i])
 		if err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func (o *observedCluster) findBackup(name, purpose string) *plan.RequiredBackup 
 			if m := b.Status.Manifest; m != nil {
 				out.MissingRevisionCount = max(0, o.highestKnownRevision()-m.Revision)
 			}
-			out.MayMissOtherWrites = o.plannerState.MembershipKnown && b.Annotations[annotationWritePosition] != o.memberResponses.WriteFingerprint()
+			out.MayMissKeyspaceOrAuthWrites = o.plannerState.MembershipKnown && b.Annotations[annotationWriteFingerprint] != o.memberResponses.WriteFingerprint()
 			if at := b.Status.CompletedAt; at != nil {
 				out.CompletedAt = at.Time
 			}
@@ -161,10 +161,10 @@ func (o *observedCluster) findBackup(name, purpose string) *plan.RequiredBackup 
 	return out
 }
 
-// annotationWritePosition is an annotation on the backups that the operator creates. Its value is a
+// annotationWriteFingerprint is an annotation on the backups that the operator creates. Its value is a
 // fingerprint of the cluster's write progress just before the backup. The operator compares it with the
 // current fingerprint to detect later writes in any keyspace.
-const annotationWritePosition = "metastore.io/written"
+const annotationWriteFingerprint = "metastore.io/written"
 
 // highestKnownRevision returns the highest revision that clients may have seen. Without quorum, it also
 // considers the revision last recorded in the cluster's status.
@@ -185,7 +185,7 @@ func (r *Reconciler) createBackup(ctx context.Context, o *observedCluster, name 
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.cluster.Namespace, Name: name,
-			Labels: map[string]string{v1alpha1.LabelPurpose: purpose}, Annotations: map[string]string{annotationWritePosition: o.memberResponses.WriteFingerprint()},
+			Labels: map[string]string{v1alpha1.LabelPurpose: purpose}, Annotations: map[string]string{annotationWriteFingerprint: o.memberResponses.WriteFingerprint()},
 		},
 		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: o.cluster.Name}, BackupSettings: *settings.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))

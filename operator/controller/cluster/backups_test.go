@@ -23,7 +23,7 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		return b
 	}
 	many := []v1alpha1.MetaStoreBackup{made("", 7)}
-	for n := 2; n <= maxFinalBackups; n++ {
+	for n := 2; n <= maxFinalBackupAttempts; n++ {
 		many = append(many, made(fmt.Sprint("-", n), 8))
 	}
 	for _, c := range []struct {
@@ -58,9 +58,9 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 			t.Errorf("%s: %s has all writes, but other keyspaces have changed", c.name, b.Name)
 		}
 		for i := range o.backups {
-			o.backups[i].Annotations = map[string]string{annotationWritePosition: o.memberResponses.WriteFingerprint()}
+			o.backups[i].Annotations = map[string]string{annotationWriteFingerprint: o.memberResponses.WriteFingerprint()}
 		}
-		if got := o.finalBackup(); got.Name != b.Name || got.MayMissOtherWrites {
+		if got := o.finalBackup(); got.Name != b.Name || got.MayMissKeyspaceOrAuthWrites {
 			t.Errorf("%s: %+v, but other keyspaces have not changed", c.name, got)
 		}
 	}

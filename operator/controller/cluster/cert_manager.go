@@ -25,7 +25,7 @@ const operatorCertificateName = "operator"
 // be applied.
 func (r *Reconciler) certManagerSecretForPort(ctx context.Context, o *observedCluster, e resources.CertRole, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
 	commonName, usage := o.certSubjectAndKeyUsages(e)
-	return r.ensureCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(string(e), commonName, r.certificateDNSNames(o, e),
+	return r.ensureCertManagerCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(string(e), commonName, r.certificateDNSNames(o, e),
 		slices.Contains(usage, x509.ExtKeyUsageServerAuth), slices.Contains(usage, x509.ExtKeyUsageClientAuth), source.IssuerRef))
 }
 
@@ -33,10 +33,10 @@ func (r *Reconciler) certManagerSecretForPort(ctx context.Context, o *observedCl
 // certificate, or nil if there is none yet. If the Certificate resource is missing or out of date, it is
 // queued to be applied.
 func (r *Reconciler) certManagerOperatorSecret(ctx context.Context, o *observedCluster, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
-	return r.ensureCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(operatorCertificateName, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
+	return r.ensureCertManagerCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(operatorCertificateName, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
 }
 
-func (r *Reconciler) ensureCertificate(ctx context.Context, o *observedCluster, desired *unstructured.Unstructured) (*corev1.Secret, error) {
+func (r *Reconciler) ensureCertManagerCertificate(ctx context.Context, o *observedCluster, desired *unstructured.Unstructured) (*corev1.Secret, error) {
 	live := &unstructured.Unstructured{}
 	live.SetGroupVersionKind(resources.CertManagerCertificateGVK)
 	err := r.APIReader.Get(ctx, client.ObjectKeyFromObject(desired), live)
@@ -47,7 +47,7 @@ func (r *Reconciler) ensureCertificate(ctx context.Context, o *observedCluster, 
 	case client.IgnoreNotFound(err) != nil:
 		return nil, fmt.Errorf("get Certificate %s: %w", desired.GetName(), err)
 	case err != nil:
-		o.queueObjectForApply("Certificate/"+desired.GetName(), kube.WithAppliedHash(desired))
+		o.queueObjectForApply("Certificate/"+desired.GetName(), kube.WithContentHashAnnotation(desired))
 		return nil, nil
 	}
 	if !isManagedByOperator(live, o.cluster) {
@@ -55,7 +55,7 @@ func (r *Reconciler) ensureCertificate(ctx context.Context, o *observedCluster, 
 			"rename the Certificate or the cluster", desired.GetName())
 		return nil, nil
 	}
-	r.queueIfChanged(o, "Certificate/", kube.WithAppliedHash(desired), live.DeepCopy())
+	r.queueApplyIfChanged(o, "Certificate/", kube.WithContentHashAnnotation(desired), live.DeepCopy())
 	certMessage, failed := certificateStatusMessage(live)
 	o.tls.statusMessageByCertName[desired.GetName()] = certMessage
 	s, err := r.getSecret(ctx, o, desired.GetName())

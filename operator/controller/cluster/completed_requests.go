@@ -60,9 +60,9 @@ func trimToNewestRequestIDs(ids []string) []string {
 	return ids[max(0, len(ids)-maxRecordedRequestIDs):]
 }
 
-// pvcLacksRequestIDs reports whether a PVC's annotation lacks any of the given IDs of completed restores and
+// pvcMissesCompletedRequestIDs reports whether a PVC's annotation lacks any of the given IDs of completed restores and
 // quorum recoveries.
-func pvcLacksRequestIDs(pvc *corev1.PersistentVolumeClaim, ids []string) bool {
+func pvcMissesCompletedRequestIDs(pvc *corev1.PersistentVolumeClaim, ids []string) bool {
 	recorded := CompletedRequestIDs(pvc)
 	return slices.ContainsFunc(trimToNewestRequestIDs(ids), func(id string) bool { return !slices.Contains(recorded, id) })
 }
@@ -158,21 +158,21 @@ func (o *observedCluster) sortedPVCs() (pvcs []*corev1.PersistentVolumeClaim) {
 // for this cluster.
 func (o *observedCluster) completedRequestIDs() []string {
 	out := CompletedRequestIDs(o.sortedPVCs()...)
-	if o.bootstrapRestoreRequestID != "" && !slices.Contains(out, o.bootstrapRestoreRequestID) {
-		out = append(out, o.bootstrapRestoreRequestID)
+	if o.bootstrapRestoreID != "" && !slices.Contains(out, o.bootstrapRestoreID) {
+		out = append(out, o.bootstrapRestoreID)
 	}
 	return out
 }
 
-// RecoveryApprovalForRestore returns the value that a MetaStoreRestore writes to the cluster's
+// QuorumRecoveryApprovalForRestore returns the value that a MetaStoreRestore writes to the cluster's
 // AnnotationRecoverQuorum to approve forcing a new cluster from a surviving member.
-func RecoveryApprovalForRestore(r *v1alpha1.MetaStoreRestore) string {
+func QuorumRecoveryApprovalForRestore(r *v1alpha1.MetaStoreRestore) string {
 	return r.Spec.ClusterName + "/restore/" + r.Name
 }
 
-// RecoveryApprovalRequestID converts the value of the annotation that approves a quorum recovery to an ID.
+// QuorumRecoveryApprovalID converts the value of the annotation that approves a quorum recovery to an ID.
 // The operator stores used IDs on the PVCs, so that one approval cannot trigger a second recovery.
-func RecoveryApprovalRequestID(value string) string { return "recover-quorum=" + value }
+func QuorumRecoveryApprovalID(value string) string { return "recover-quorum=" + value }
 
 // IsQuorumRecoveryApproved reports whether the user has approved forcing a new cluster by setting
 // AnnotationRecoverQuorum. The value must start with the cluster's name, which guards against annotating the
@@ -180,14 +180,14 @@ func RecoveryApprovalRequestID(value string) string { return "recover-quorum=" +
 func IsQuorumRecoveryApproved(c *v1alpha1.MetaStoreCluster, requests []string) bool {
 	value := c.Annotations[v1alpha1.AnnotationRecoverQuorum]
 	return (value == c.Name || strings.HasPrefix(value, c.Name+"/")) && !strings.ContainsAny(value, " \t\r\n") &&
-		!slices.Contains(requests, RecoveryApprovalRequestID(value))
+		!slices.Contains(requests, QuorumRecoveryApprovalID(value))
 }
 
-// NextRecoveryApprovalValue returns an unused value that the user can set as AnnotationRecoverQuorum to
+// UnusedQuorumRecoveryApproval returns an unused value that the user can set as AnnotationRecoverQuorum to
 // approve the next quorum recovery.
-func NextRecoveryApprovalValue(c *v1alpha1.MetaStoreCluster, requests []string) string {
+func UnusedQuorumRecoveryApproval(c *v1alpha1.MetaStoreCluster, requests []string) string {
 	value := c.Name
-	for n := 2; slices.Contains(requests, RecoveryApprovalRequestID(value)); n++ {
+	for n := 2; slices.Contains(requests, QuorumRecoveryApprovalID(value)); n++ {
 		value = fmt.Sprintf("%s/%d", c.Name, n)
 	}
 	return value

@@ -26,7 +26,7 @@ func TestOldestRequestsAreDroppedFirst(t *testing.T) {
 	want := strings.Join(ids[1:], " ")
 	for range 2 {
 		for _, c := range pvcs {
-			if all := CompletedRequestIDs(pvcs...); pvcLacksRequestIDs(c, all) {
+			if all := CompletedRequestIDs(pvcs...); pvcMissesCompletedRequestIDs(c, all) {
 				patch := map[string]any{}
 				AnnotateCompletedRequests(patch, all)
 				c.Annotations[annotationCompletedRequests] = fmt.Sprint(patch[annotationCompletedRequests])

@@ -24,7 +24,7 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 		kube.SetCondition(&all, o.cluster, o.now, conditionType, c)
 	}
 	available, members, upToDate := o.availableCondition(), o.allMembersReadyCondition(), o.upToDateCondition()
-	reason, message, stalled := o.stalledReason(d, actErr)
+	reason, message, stalled := o.stalledConditionReason(d, actErr)
 	set(v1alpha1.ConditionAvailable, available)
 	set(v1alpha1.ConditionAllMembersReady, members)
 	set(v1alpha1.ConditionUpToDate, upToDate)
@@ -96,8 +96,8 @@ func (o *observedCluster) readyCondition(d plan.Decision, actErr error, availabl
 		return available
 	case d.Operation != "" || d.Reason == plan.ReasonDeleting:
 		return kube.FalseCondition(d.Reason, d.Message)
-	case len(d.BlockingProblems) > 0:
-		return kube.FalseCondition(d.BlockingProblems[0].Reason, d.BlockingProblems[0].Message)
+	case len(d.SpecProblems) > 0:
+		return kube.FalseCondition(d.SpecProblems[0].Reason, d.SpecProblems[0].Message)
 	case d.Reason == plan.ReasonHibernated:
 		return kube.FalseCondition(d.Reason, d.Message)
 	}
@@ -106,8 +106,8 @@ func (o *observedCluster) readyCondition(d plan.Decision, actErr error, availabl
 			return v
 		}
 	}
-	if o.clusterOwningClientService != "" {
-		return o.misroutedClientsCondition()
+	if o.clientServiceOwnerName != "" {
+		return o.serviceNameConflictCondition()
 	}
 	if d.Reason == plan.ReasonPaused {
 		return kube.TrueCondition(d.Reason, d.Message)
@@ -179,7 +179,7 @@ func (o *observedCluster) upToDateCondition() metav1.Condition {
 	if stale > 0 {
 		return kube.FalseCondition("PodsOutdated", fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.plannerState.PodsByOrdinal)))
 	}
-	if _, difference := o.countMembersMatchingTuning(); difference != "" {
+	if _, difference := o.countMembersWithDesiredTuning(); difference != "" {
 		return kube.FalseCondition("SettingsDiffer", difference+"; delete its pod to restart it with the desired settings")
 	}
 	return kube.TrueCondition("UpToDate", "all pods have the latest revision")

@@ -45,7 +45,7 @@ func (r *Reconciler) ResolveMemberConnection(ctx context.Context, c *v1alpha1.Me
 		return nil, err
 	}
 	if out.ClientTLSMode != v1alpha1.TLSDisabled {
-		out.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.publishedCertsByRole[resources.RoleClient].CABundle)
+		out.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.mountedCertsByRole[resources.RoleClient].CABundle)
 	}
 	return out, nil
 }

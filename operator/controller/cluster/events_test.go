@@ -19,7 +19,7 @@ func TestPersistentRejectionStalls(t *testing.T) {
 			o.plannerState = plan.State{Now: o.now, Limits: limits, CurrentOperation: o.lastOperation()}
 			d := o.plannerState.PostponeRejectedStep(plan.Decision{Step: plan.Step{Action: action}, Operation: v1alpha1.OperationScaleOut, MemberOrdinal: 2}, "unhealthy cluster")
 			o.cluster.Status.Operation = o.operationStatus(d, nil)
-			if _, message, stalled := o.stalledReason(d, nil); stalled != (elapsed == limit) {
+			if _, message, stalled := o.stalledConditionReason(d, nil); stalled != (elapsed == limit) {
 				t.Errorf("%s after %s: stalled is %v: %s", action, elapsed, stalled, message)
 			}
 		}
@@ -33,7 +33,7 @@ func TestCertificateThatIsNeverIssuedStalls(t *testing.T) {
 			DesiredModes: v1alpha1.TLSModes{Client: v1alpha1.TLSRequired}, CertificateProblem: "not issued yet", CertIssuanceDeadline: deadline,
 		}}}
 		d := plan.Next(o.plannerState)
-		if _, _, stalled := o.stalledReason(d, nil); d.Reason != plan.ReasonCertificatesMissing || stalled != now.Equal(deadline) {
+		if _, _, stalled := o.stalledConditionReason(d, nil); d.Reason != plan.ReasonCertificatesMissing || stalled != now.Equal(deadline) {
 			t.Errorf("%s before the deadline: stalled is %v: %+v", deadline.Sub(now), stalled, d)
 		}
 	}

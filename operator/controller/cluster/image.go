@@ -31,9 +31,9 @@ func (o *observedCluster) currentImage() string {
 	return o.cluster.Status.Image
 }
 
-// appliedImage returns the image that the operator set on the StatefulSet, even if a webhook or a user has
+// lastAppliedImage returns the image that the operator set on the StatefulSet, even if a webhook or a user has
 // changed it since.
-func (o *observedCluster) appliedImage() string {
+func (o *observedCluster) lastAppliedImage() string {
 	if o.statefulSet != nil {
 		if _, image, ok := strings.Cut(o.statefulSet.Annotations[annotationImage], " "); ok {
 			return image
@@ -65,17 +65,17 @@ func fallbackImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) st
 // If the user removes spec.image, members go back to the default image, but are never downgraded by that.
 func (r *Reconciler) defaultImage(o *observedCluster) string {
 	c := o.cluster
-	image := fallbackImage(c, o.appliedImage(), r.DefaultServerImage)
-	if usesDefaultImage(&c.Spec) && c.Status.DefaultImage != "" && o.appliedImage() != image {
+	image := fallbackImage(c, o.lastAppliedImage(), r.DefaultServerImage)
+	if usesDefaultImage(&c.Spec) && c.Status.DefaultImage != "" && o.lastAppliedImage() != image {
 		return resources.ImageWithMinVersion(image, o.newestMemberVersion())
 	}
 	return image
 }
 
-// nextDefaultImage returns status.defaultImage, the image to use when the spec sets neither image nor
+// defaultImageForStatus returns status.defaultImage, the image to use when the spec sets neither image nor
 // version. It is the last image that all members ran while spec.image was unset, or else the cluster's
 // initial image.
-func (r *Reconciler) nextDefaultImage(o *observedCluster) string {
+func (r *Reconciler) defaultImageForStatus(o *observedCluster) string {
 	spec := &o.cluster.Spec
 	switch {
 	case usesDefaultImage(spec):
@@ -90,12 +90,12 @@ func usesDefaultImage(s *v1alpha1.MetaStoreClusterSpec) bool { return s.Image ==
 
 // allMembersRunImage reports whether every member is ready and runs image.
 func (o *observedCluster) allMembersRunImage(image string) bool {
-	return o.appliedImage() == image && o.upToDateCondition().Status == metav1.ConditionTrue && o.allMembersReadyCondition().Status == metav1.ConditionTrue
+	return o.lastAppliedImage() == image && o.upToDateCondition().Status == metav1.ConditionTrue && o.allMembersReadyCondition().Status == metav1.ConditionTrue
 }
 
-// imageChanging reports whether a pod is about to be restarted with a different image.
-func (o *observedCluster) imageChanging() bool {
-	if o.statefulSet == nil || generationOfImageChange(o.statefulSet.Annotations) == "" {
+// isImageChanging reports whether a pod is about to be restarted with a different image.
+func (o *observedCluster) isImageChanging() bool {
+	if o.statefulSet == nil || generationFromImageAnnotation(o.statefulSet.Annotations) == "" {
 		return false
 	}
 	desired := containerImage(&o.statefulSet.Spec.Template.Spec)
@@ -118,7 +118,7 @@ func (o *observedCluster) mustKeepPreviousImage() bool {
 	// If an existing cluster's StatefulSet was deleted, as during a volume expansion, recreate it with the
 	// same image.
 	case o.statefulSet == nil:
-		return o.appliedImage() != ""
+		return o.lastAppliedImage() != ""
 	case w.StatefulSet.PodCreateError != "":
 		return false
 	case w.Spec.Hibernated || w.StatefulSet.Replicas == 0:
@@ -180,7 +180,7 @@ func setImageAnnotation(annotations map[string]string, value string) map[string]
 	return annotations
 }
 
-func generationOfImageChange(annotations map[string]string) string {
+func generationFromImageAnnotation(annotations map[string]string) string {
 	generation, _, _ := strings.Cut(annotations[annotationImage], " ")
 	if _, err := strconv.ParseInt(generation, 10, 64); err != nil {
 		return ""

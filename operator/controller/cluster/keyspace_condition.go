@@ -19,7 +19,7 @@ func (r *Reconciler) keyspacesReadyCondition(o *observedCluster) (c metav1.Condi
 	if o.cluster.Spec.Keyspaces == nil {
 		return c, false
 	}
-	oldVersion, unusable, missingSANs := r.versionLackingKeyspaceSupport(o), resources.UnusableKeyspaceDomains(o.cluster, r.ClusterDomain), r.missingKeyspaceSANs(o)
+	oldVersion, unusable, missingSANs := r.findVersionWithoutKeyspaceSupport(o), resources.UnusableKeyspaceDomains(o.cluster, r.ClusterDomain), r.missingKeyspaceSANs(o)
 	switch {
 	case o.keyspaceDNS.problemMessage != "":
 		return kube.FalseCondition("NamesMissing", o.keyspaceDNS.problemMessage), true
@@ -30,9 +30,9 @@ func (r *Reconciler) keyspacesReadyCondition(o *observedCluster) (c metav1.Condi
 			"spec.keyspaces.domains contains %s, which also contains the members' DNS names; use a domain dedicated to keyspaces", strings.Join(unusable, " and "))), true
 	case len(o.podsByOrdinal) == 0:
 		return kube.FalseCondition("NoMembers", "no member is running"), true
-	case !o.allPodsHaveKeyspaceDomains():
+	case !o.allPodsConfiguredForKeyspaces():
 		return kube.FalseCondition("MembersOutdated", fmt.Sprintf(
-			"%d of %d members are configured for keyspaces; the others will be after a restart", o.countPodsWithKeyspaceDomains(), len(o.podsByOrdinal))), true
+			"%d of %d members are configured for keyspaces; the others will be after a restart", o.countPodsConfiguredForKeyspaces(), len(o.podsByOrdinal))), true
 	case len(o.keyspaceDNS.clientServiceIPs) == 0:
 		return kube.FalseCondition("NoAddress", fmt.Sprintf(
 			"keyspace DNS names resolve to the address of Service %s, which is missing or not managed by the operator", resources.ClientServiceName(o.cluster.Name))), true
@@ -48,7 +48,7 @@ func (r *Reconciler) keyspacesReadyCondition(o *observedCluster) (c metav1.Condi
 // missingKeyspaceSANs returns the wildcard DNS names that keyspace clients need in the members' server
 // certificate, but that the certificate lacks.
 func (r *Reconciler) missingKeyspaceSANs(o *observedCluster) []string {
-	members := o.tls.publishedCertsByRole[resources.RoleClient]
+	members := o.tls.mountedCertsByRole[resources.RoleClient]
 	if members.IsEmpty() {
 		return nil
 	}

@@ -57,7 +57,7 @@ func ClusterKeyForKeyspace(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
 // diffKeyspaceDNS determines which of the objects that provide the keyspaces' DNS names must be applied or
 // deleted. clients is the cluster's client Service, or nil if it does not exist yet.
 func (r *Reconciler) diffKeyspaceDNS(ctx context.Context, o *observedCluster, clients *corev1.Service) {
-	if clients != nil && !OwnedByPreviousCluster(clients, o.cluster) {
+	if clients != nil && !IsOwnedByDeletedCluster(clients, o.cluster) {
 		o.keyspaceDNS.clientServiceIPs = slices.DeleteFunc(slices.Clone(clients.Spec.ClusterIPs), func(a string) bool { return a == corev1.ClusterIPNone })
 	}
 	err := r.diffKeyspaceDNSObjects(ctx, o)
@@ -100,11 +100,11 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 		if err != nil {
 			return err
 		}
-		r.queueDNSObject(o, "Service/", kube.WithAppliedHash(r.newResourceBuilder(o).KeyspacesService()), service)
+		r.queueDNSObjectForApply(o, "Service/", kube.WithContentHashAnnotation(r.newResourceBuilder(o).KeyspacesService()), service)
 		// Publish the first DNS names only when all members are configured with the keyspace domains, because
 		// an unconfigured member would serve a keyspace's clients from the default keyspace. Members created
 		// after that are always configured, so published names are kept regardless of the state of the pods.
-		if o.allPodsHaveKeyspaceDomains() || len(existing) > 0 {
+		if o.allPodsConfiguredForKeyspaces() || len(existing) > 0 {
 			desiredSlices = r.newResourceBuilder(o).KeyspaceEndpointSlices(existing, names, k.clientServiceIPs)
 		}
 	}
@@ -114,7 +114,7 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 		live[existing[i].Name], k.resourceVersionBySliceName[existing[i].Name] = &existing[i], existing[i].ResourceVersion
 	}
 	for _, s := range desiredSlices {
-		r.queueDNSObject(o, "EndpointSlice/", kube.WithAppliedHash(s), live[s.Name])
+		r.queueDNSObjectForApply(o, "EndpointSlice/", kube.WithContentHashAnnotation(s), live[s.Name])
 		delete(live, s.Name)
 	}
 	for i := range existing {
@@ -128,15 +128,15 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 	return nil
 }
 
-// queueDNSObject queues the keyspaces' Service or one of its EndpointSlices to be applied, if it is missing
+// queueDNSObjectForApply queues the keyspaces' Service or one of its EndpointSlices to be applied, if it is missing
 // or out of date.
-func (r *Reconciler) queueDNSObject(o *observedCluster, kind string, desired, live client.Object) {
-	contested := len(o.revertedObjectMessages)
+func (r *Reconciler) queueDNSObjectForApply(o *observedCluster, kind string, desired, live client.Object) {
+	contested := len(o.applyConflictMessages)
 	if r.needsApply(o, kind+desired.GetName(), desired, live) {
 		o.keyspaceDNS.objectsToApply = append(o.keyspaceDNS.objectsToApply, desired)
 	}
-	if len(o.revertedObjectMessages) > contested {
-		o.keyspaceDNS.reportProblem("%s", o.revertedObjectMessages[contested])
+	if len(o.applyConflictMessages) > contested {
+		o.keyspaceDNS.reportProblem("%s", o.applyConflictMessages[contested])
 	}
 }
 
@@ -223,9 +223,9 @@ func (r *Reconciler) allowedNamespaceFilter(ctx context.Context, o *observedClus
 	return func(name string) bool { return known[name] != nil && resources.AllowsNamespace(o.cluster, known[name]) }, nil
 }
 
-// countPodsWithKeyspaceDomains returns the number of member pods that are configured with the DNS domains by
+// countPodsConfiguredForKeyspaces returns the number of member pods that are configured with the DNS domains by
 // which clients address keyspaces.
-func (o *observedCluster) countPodsWithKeyspaceDomains() (n int) {
+func (o *observedCluster) countPodsConfiguredForKeyspaces() (n int) {
 	for _, p := range o.podsByOrdinal {
 		if p.Annotations[resources.AnnotationServesKeyspaces] != "" {
 			n++
@@ -234,8 +234,8 @@ func (o *observedCluster) countPodsWithKeyspaceDomains() (n int) {
 	return n
 }
 
-func (o *observedCluster) allPodsHaveKeyspaceDomains() bool {
-	return len(o.podsByOrdinal) > 0 && o.countPodsWithKeyspaceDomains() == len(o.podsByOrdinal)
+func (o *observedCluster) allPodsConfiguredForKeyspaces() bool {
+	return len(o.podsByOrdinal) > 0 && o.countPodsConfiguredForKeyspaces() == len(o.podsByOrdinal)
 }
 
 // reconcileKeyspaceDNS applies and deletes the Service and the EndpointSlices that provide the keyspaces' DNS
@@ -250,8 +250,8 @@ func (r *Reconciler) reconcileKeyspaceDNS(ctx context.Context, o *observedCluste
 	for ; len(k.objectsToApply) > 0 && changes < maxDNSChangesPerReconcile; changes++ {
 		next := k.objectsToApply[0]
 		kind := next.GetObjectKind().GroupVersionKind().Kind
-		switch err := r.applyAndTrackReverts(ctx, o, kind+"/"+next.GetName(), next, k.resourceVersionBySliceName[next.GetName()]); {
-		case kube.IsStaleObservation(err):
+		switch err := r.serverSideApplyObject(ctx, o, kind+"/"+next.GetName(), next, k.resourceVersionBySliceName[next.GetName()]); {
+		case kube.IsStaleReadError(err):
 			return // the error may be transient, and the next reconcile tries again
 		case err != nil:
 			k.reportProblem("cannot publish keyspace DNS names: %v", err)
@@ -261,7 +261,7 @@ func (r *Reconciler) reconcileKeyspaceDNS(ctx context.Context, o *observedCluste
 	}
 	for ; len(k.objectsToDelete) > 0 && changes < maxDNSChangesPerReconcile; changes++ {
 		if err := kube.DeleteIfUIDMatches(ctx, r.Client, k.objectsToDelete[0]); err != nil {
-			if !kube.IsStaleObservation(err) {
+			if !kube.IsStaleReadError(err) {
 				k.reportProblem("cannot remove keyspace DNS names: %v", err)
 			}
 			return

@@ -18,7 +18,7 @@ import (
 // spec.version is rolled back to a version without keyspace support. Members then fail to start with that
 // version.
 func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observedCluster) []string {
-	if r.versionLackingKeyspaceSupport(o) != "" {
+	if r.findVersionWithoutKeyspaceSupport(o) != "" {
 		written := keyspaceDomainsInConfigMap(o.configMap)
 		if len(written) == 0 {
 			return nil
@@ -47,12 +47,12 @@ func (r *Reconciler) certificateDNSNames(o *observedCluster, e resources.CertRol
 	return names
 }
 
-// versionLackingKeyspaceSupport returns a running or desired server version that does not support keyspaces,
+// findVersionWithoutKeyspaceSupport returns a running or desired server version that does not support keyspaces,
 // or "" if there is none. The operator must not enable keyspaces then, because a member with that version
 // would fail on its next restart.
-func (r *Reconciler) versionLackingKeyspaceSupport(o *observedCluster) string {
+func (r *Reconciler) findVersionWithoutKeyspaceSupport(o *observedCluster) string {
 	versions := []string{
-		o.oldestMemberVersion(o.cluster.Status.Version), resources.ImageTag(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.appliedImage()),
+		o.oldestMemberVersion(o.cluster.Status.Version), resources.ImageTag(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.lastAppliedImage()),
 	}
 	for _, p := range o.podsByOrdinal {
 		versions = append(versions, resources.ImageTag(containerImage(&p.Spec)))

@@ -17,15 +17,15 @@ import (
 // cardinality. The timestamp gauges record when a state began, so `time() - gauge` in PromQL gives its
 // duration.
 var (
-	stepsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
+	reconcileStepsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_steps_total",
 		Help: "Total number of reconcile steps executed, by operation, action, and whether the step failed.",
 	}, []string{"namespace", "cluster", "operation", "action", "failed"})
-	repairsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
+	memberReplacementsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_repairs_total",
 		Help: "Total number of members removed for replacement, by reason.",
 	}, []string{"namespace", "cluster", "reason"})
-	rolledPodsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
+	rollingUpdateRestartsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_rolled_pods_total",
 		Help: "Total number of pods restarted by rolling updates.",
 	}, []string{"namespace", "cluster"})
@@ -64,7 +64,7 @@ type perClusterMetricVec interface {
 }
 
 var perClusterMetrics = []perClusterMetricVec{
-	certificateExpiryGauge, stepsTotal, repairsTotal, rolledPodsTotal, conditionTransitionTimeGauge, operationStartTimeGauge, quorumLostGauge, hibernatedGauge, lastBackupTimeGauge, lastBackupSizeGauge,
+	certificateExpiryGauge, reconcileStepsTotal, memberReplacementsTotal, rollingUpdateRestartsTotal, conditionTransitionTimeGauge, operationStartTimeGauge, quorumLostGauge, hibernatedGauge, lastBackupTimeGauge, lastBackupSizeGauge,
 }
 
 func init() {
@@ -91,13 +91,13 @@ func (o *observedCluster) recordStepMetrics(d plan.Decision, err error) {
 	if err != nil {
 		failed = "true"
 	}
-	stepsTotal.WithLabelValues(ns, name, string(d.Operation), string(d.Step.Action), failed).Inc()
+	reconcileStepsTotal.WithLabelValues(ns, name, string(d.Operation), string(d.Step.Action), failed).Inc()
 	switch {
 	case err != nil:
 	case d.Step.Action == plan.RemoveMember && slices.Contains([]v1alpha1.OperationType{v1alpha1.OperationReplace, v1alpha1.OperationRecover}, d.Operation):
-		repairsTotal.WithLabelValues(ns, name, d.Reason).Inc()
+		memberReplacementsTotal.WithLabelValues(ns, name, d.Reason).Inc()
 	case d.Step.Action == plan.DeletePod && d.Operation == v1alpha1.OperationRoll:
-		rolledPodsTotal.WithLabelValues(ns, name).Inc()
+		rollingUpdateRestartsTotal.WithLabelValues(ns, name).Inc()
 	}
 }
 

@@ -21,10 +21,10 @@ const reasonNetworkPolicyMissing = "NetworkPolicyMissing"
 // networkPolicyState is the observed state of the NetworkPolicy that protects the members' peer port. The
 // cluster works without the policy, so a problem with it does not block the rest of the reconcile.
 type networkPolicyState struct {
-	// toApply is the desired NetworkPolicy if the live one is missing or out of date, and otherwise nil.
-	toApply *networkingv1.NetworkPolicy
-	// toDelete is the live NetworkPolicy if the spec no longer requests one, and otherwise nil.
-	toDelete *networkingv1.NetworkPolicy
+	// policyToApply is the desired NetworkPolicy if the live one is missing or out of date, and otherwise nil.
+	policyToApply *networkingv1.NetworkPolicy
+	// policyToDelete is the live NetworkPolicy if the spec no longer requests one, and otherwise nil.
+	policyToDelete *networkingv1.NetworkPolicy
 	firstProblemRecorder
 }
 
@@ -42,7 +42,7 @@ func (r *Reconciler) diffNetworkPolicy(ctx context.Context, o *observedCluster) 
 		return
 	case o.cluster.Spec.NetworkPolicy == nil:
 		if live != nil && metav1.IsControlledBy(live, o.cluster) {
-			o.networkPolicy.toDelete = live
+			o.networkPolicy.policyToDelete = live
 		}
 		return
 	case live != nil && !isManagedByOperator(live, o.cluster):
@@ -50,12 +50,12 @@ func (r *Reconciler) diffNetworkPolicy(ctx context.Context, o *observedCluster) 
 			"access to peer port %d; recreate your policy under another name and delete this one", name, resources.PeerPort)
 		return
 	}
-	desired, contested := kube.WithAppliedHash(r.newResourceBuilder(o).PeerNetworkPolicy()), len(o.revertedObjectMessages)
+	desired, contested := kube.WithContentHashAnnotation(r.newResourceBuilder(o).PeerNetworkPolicy()), len(o.applyConflictMessages)
 	if r.needsApply(o, networkPolicyKey(o), desired, live) {
-		o.networkPolicy.toApply = desired
+		o.networkPolicy.policyToApply = desired
 	}
-	if len(o.revertedObjectMessages) > contested {
-		o.networkPolicy.reportProblem("%s", o.revertedObjectMessages[contested])
+	if len(o.applyConflictMessages) > contested {
+		o.networkPolicy.reportProblem("%s", o.applyConflictMessages[contested])
 	}
 }
 
@@ -71,21 +71,21 @@ func (r *Reconciler) reconcileNetworkPolicy(ctx context.Context, o *observedClus
 	if o.plannerState.Deleting || o.plannerState.Spec.Paused {
 		return
 	}
-	if p.toDelete != nil {
-		if err := kube.DeleteIfUIDMatches(ctx, r.Client, p.toDelete); err != nil && !kube.IsStaleObservation(err) {
+	if p.policyToDelete != nil {
+		if err := kube.DeleteIfUIDMatches(ctx, r.Client, p.policyToDelete); err != nil && !kube.IsStaleReadError(err) {
 			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", "DeleteObject", "cannot delete the NetworkPolicy, which the spec "+
 				"no longer requests: %v", err)
 		}
 		return
 	}
-	if p.toApply == nil {
+	if p.policyToApply == nil {
 		return
 	}
-	switch err := r.applyAndTrackReverts(ctx, o, networkPolicyKey(o), p.toApply, ""); {
+	switch err := r.serverSideApplyObject(ctx, o, networkPolicyKey(o), p.policyToApply, ""); {
 	case err == nil:
-		p.toApply = nil
+		p.policyToApply = nil
 	// An update conflict is not reported, because the next reconcile retries the apply.
-	case !kube.IsStaleObservation(err):
+	case !kube.IsStaleReadError(err):
 		p.reportProblem("cannot restrict access to peer port %d: %v", resources.PeerPort, err)
 	}
 }
@@ -110,7 +110,7 @@ func (o *observedCluster) networkPolicyReadyCondition() (c metav1.Condition, ok 
 		return c, false
 	case o.networkPolicy.problemMessage != "":
 		return kube.FalseCondition(reasonNetworkPolicyMissing, o.networkPolicy.problemMessage), true
-	case o.networkPolicy.toApply != nil:
+	case o.networkPolicy.policyToApply != nil:
 		return kube.FalseCondition("NetworkPolicyDiffers", "the NetworkPolicy is missing or out of date"), true
 	}
 	return kube.TrueCondition("NetworkPolicyExists", fmt.Sprintf("a NetworkPolicy exists for port %d", resources.PeerPort)), true

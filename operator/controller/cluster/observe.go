@@ -34,12 +34,12 @@ type observedCluster struct {
 	configMap     *corev1.ConfigMap
 	podsByOrdinal map[int]*corev1.Pod
 	pvcsByOrdinal map[int]*corev1.PersistentVolumeClaim
-	// bootstrapRestoreRequestID is the ID of the restore (spec.bootstrap) that supplied the cluster's initial
+	// bootstrapRestoreID is the ID of the restore (spec.bootstrap) that supplied the cluster's initial
 	// data, or empty if it is unknown. The ID is computed from the MetaStoreRestore, because older operators
 	// did not store it on the PVCs.
-	bootstrapRestoreRequestID string
-	memberClient              member.Client
-	memberResponses           member.ClusterView
+	bootstrapRestoreID string
+	memberClient       member.Client
+	memberResponses    member.ClusterView
 	// clusterWithExpandedStorage is a copy of cluster whose spec.storage.size is the size that the volumes
 	// were expanded to.
 	clusterWithExpandedStorage *v1alpha1.MetaStoreCluster
@@ -72,13 +72,13 @@ type observedCluster struct {
 	// conflictingObjectNames lists, as "Kind/name", the objects that the operator cannot create because
 	// someone else's object already has the name.
 	conflictingObjectNames []string
-	// clusterOwningClientService is set if the name of this cluster's client Service is already taken by a
+	// clientServiceOwnerName is set if the name of this cluster's client Service is already taken by a
 	// Service of another MetaStoreCluster. It is the name of that other cluster.
-	clusterOwningClientService string
-	// revertedObjectMessages has one message for each object that the operator is temporarily not applying,
+	clientServiceOwnerName string
+	// applyConflictMessages has one message for each object that the operator is temporarily not applying,
 	// because someone else keeps reverting its changes.
-	revertedObjectMessages []string
-	plannerState           plan.State
+	applyConflictMessages []string
+	plannerState          plan.State
 }
 
 func (r *Reconciler) newObservedCluster(reader client.Reader, cluster *v1alpha1.MetaStoreCluster) *observedCluster {
@@ -103,7 +103,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	if err := r.observeBackups(ctx, o); err != nil {
 		return nil, err
 	}
-	o.clusterWithExpandedStorage = o.specWithExpandedVolumeSize()
+	o.clusterWithExpandedStorage = o.copyWithExpandedVolumeSize()
 	o.effectiveTuning, o.specErr = tuning.Derive(&o.clusterWithExpandedStorage.Spec)
 	o.specErr = cmp.Or(sanitize.InvalidValuesError(cluster), o.specErr)
 	if previous := cluster.Status.EffectiveTuning; previous != nil {
@@ -121,7 +121,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	}
 	o.memberClient = r.NewMemberClient(cluster, credentials)
 	o.memberResponses = o.memberClient.Observe(ctx, o.runningMemberEndpoints())
-	r.syncStoredPassword(o)
+	r.syncRootPasswordSecret(o)
 	if err := r.buildPlannerState(ctx, o); err != nil {
 		return nil, err
 	}
@@ -143,14 +143,14 @@ func (r *Reconciler) observePods(ctx context.Context, o *observedCluster) error 
 }
 
 func (r *Reconciler) observePVCs(ctx context.Context, o *observedCluster) (err error) {
-	o.pvcsByOrdinal, err = MemberPVCs(ctx, o.reader, r.APIReader, client.ObjectKeyFromObject(o.cluster), o.recentMemberCountUpperBound(), o.podsByOrdinal)
+	o.pvcsByOrdinal, err = MemberPVCs(ctx, o.reader, r.APIReader, client.ObjectKeyFromObject(o.cluster), o.maxPVCsToLookUpByName(), o.podsByOrdinal)
 	return err
 }
 
-// recentMemberCountUpperBound returns how many pod ordinals to check when looking up member PVCs by name. It
+// maxPVCsToLookUpByName returns how many pod ordinals to check when looking up member PVCs by name. It
 // counts the members in the ConfigMap as well as the pods, because a hibernated cluster has no pods. If
 // neither exists, it returns MaxMembers.
-func (o *observedCluster) recentMemberCountUpperBound() int {
+func (o *observedCluster) maxPVCsToLookUpByName() int {
 	if len(o.podsByOrdinal) == 0 && o.configMap == nil {
 		return MaxMembers
 	}

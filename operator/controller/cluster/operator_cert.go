@@ -41,7 +41,7 @@ func (r *Reconciler) observeOperatorCert(ctx context.Context, o *observedCluster
 	if existing.IsEmpty() {
 		existing = next
 	}
-	existing.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.publishedCertsByRole[resources.RoleClient].CABundle)
+	existing.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.mountedCertsByRole[resources.RoleClient].CABundle)
 	if existing.IsEmpty() || len(existing.CABundle) == 0 {
 		return nil
 	}
@@ -78,7 +78,7 @@ func (r *Reconciler) certManagerOperatorCert(ctx context.Context, o *observedClu
 // otherwise.
 func (o *observedCluster) validOperatorCert(s *corev1.Secret, origin string, existing pki.KeyPair) pki.KeyPair {
 	p := keyPairFromSecret(s)
-	p.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.publishedCertsByRole[resources.RoleClient].CABundle)
+	p.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.mountedCertsByRole[resources.RoleClient].CABundle)
 	if s == nil || len(p.CABundle) == 0 {
 		// Keep the existing certificate until both the new certificate and the members' CA bundle are
 		// available.

@@ -22,7 +22,7 @@ func isManagedByOperator(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner := metav1.GetControllerOf(o); owner != nil {
 		return owner.UID == c.UID || owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
 	}
-	return o.GetLabels()[kube.LabelManagedBy] == resources.FieldManager || kube.WasApplied(o)
+	return o.GetLabels()[kube.LabelManagedBy] == resources.FieldManager || kube.WasAppliedByOperator(o)
 }
 
 // fetchManagedObject gets an object that the operator manages, or nil if it does not exist. If an unmanaged
@@ -43,46 +43,46 @@ func fetchManagedObject[T client.Object](ctx context.Context, r *Reconciler, o *
 		o.conflictingObjectNames = append(o.conflictingObjectNames, kind+"/"+name)
 		if owner := metav1.GetControllerOf(live); owner != nil && owner.Kind == v1alpha1.KindMetaStoreCluster &&
 			kind == "Service" && name == resources.ClientServiceName(o.cluster.Name) {
-			o.clusterOwningClientService = owner.Name
+			o.clientServiceOwnerName = owner.Name
 		}
 		return zero, nil
 	}
 	return zero, nil
 }
 
-// previousClusterObjectName returns the "Kind/name" of an object that still belongs to a deleted cluster with
+// objectLeftByDeletedCluster returns the "Kind/name" of an object that still belongs to a deleted cluster with
 // the same name and is about to be garbage-collected, or "" if there is none. The check is skipped once this
 // cluster has served requests, because no such object can remain by then.
-func (o *observedCluster) previousClusterObjectName() string {
+func (o *observedCluster) objectLeftByDeletedCluster() string {
 	if o.cluster.Status.ClusterID != "" {
 		return ""
 	}
 	switch {
-	case o.statefulSet != nil && OwnedByPreviousCluster(o.statefulSet, o.cluster):
+	case o.statefulSet != nil && IsOwnedByDeletedCluster(o.statefulSet, o.cluster):
 		return statefulSetKey(o)
-	case o.configMap != nil && OwnedByPreviousCluster(o.configMap, o.cluster):
+	case o.configMap != nil && IsOwnedByDeletedCluster(o.configMap, o.cluster):
 		return configMapKey(o)
 	}
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
-		if pvc := o.pvcsByOrdinal[ordinal]; OwnedByPreviousCluster(pvc, o.cluster) {
+		if pvc := o.pvcsByOrdinal[ordinal]; IsOwnedByDeletedCluster(pvc, o.cluster) {
 			return "PersistentVolumeClaim/" + pvc.Name
 		}
 	}
 	return ""
 }
 
-// OwnedByPreviousCluster reports whether an object is owned by a previous cluster with the same name as c.
-func OwnedByPreviousCluster(object client.Object, c *v1alpha1.MetaStoreCluster) bool {
+// IsOwnedByDeletedCluster reports whether an object is owned by a previous cluster with the same name as c.
+func IsOwnedByDeletedCluster(object client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	return slices.ContainsFunc(object.GetOwnerReferences(), func(r metav1.OwnerReference) bool {
 		return r.Kind == v1alpha1.KindMetaStoreCluster && r.Name == c.Name && r.UID != c.UID
 	})
 }
 
-// misroutedClientsCondition returns the Ready condition for the case that another cluster owns the Service
+// serviceNameConflictCondition returns the Ready condition for the case that another cluster owns the Service
 // name that this cluster's clients connect to.
-func (o *observedCluster) misroutedClientsCondition() metav1.Condition {
+func (o *observedCluster) serviceNameConflictCondition() metav1.Condition {
 	return kube.FalseCondition(plan.ReasonObjectNameConflict, fmt.Sprintf(
-		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clusterOwningClientService))
+		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clientServiceOwnerName))
 }
 
 // nameConflictMessage returns a message that lists the objects that the operator cannot create because

@@ -32,7 +32,7 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 		PodsByOrdinal: map[int]plan.Pod{}, VolumesByOrdinal: map[int]plan.Volume{},
 		MembershipKnown: o.memberResponses.MemberListErr == nil && len(o.memberResponses.Members) > 0,
 		ClusterID:       o.memberResponses.ClusterID, StatusClusterID: parseHexID(c.Status.ClusterID),
-		CurrentOperation: o.lastOperation(), PreviousClusterObjectName: o.previousClusterObjectName(),
+		CurrentOperation: o.lastOperation(), PreviousClusterObjectName: o.objectLeftByDeletedCluster(),
 	}
 	w := &o.plannerState
 	if o.specErr != nil {
@@ -67,7 +67,7 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 		f.MissingOperatorMetadata = len(resources.MissingArgoCDAnnotations(pvc.Annotations))+len(missingSelectorLabels(c, pvc)) > 0
 		w.VolumesByOrdinal[ordinal] = f
 	}
-	o.fillExpansionState(r.PlannerLimits.OnlineExpansionTimeout)
+	o.fillVolumeExpansionState(r.PlannerLimits.OnlineExpansionTimeout)
 	if err := r.fillRestoreState(ctx, o); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 	if err := r.fillNamespaceState(ctx, o); err != nil {
 		return err
 	}
-	o.fillRecoveryState()
+	o.fillQuorumRecoveryState()
 	o.fillStorageState()
 	return r.findObjectsToApply(ctx, o)
 }
@@ -116,10 +116,10 @@ func toPlannerSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 // responding quorum, a cluster ID in the status, restored data, a member ID on a PVC, or
 // initial-cluster-state "existing" in the ConfigMap.
 func (o *observedCluster) isBootstrapped() bool {
-	if o.plannerState.MembershipKnown || o.cluster.Status.ClusterID != "" || holdsRestoredData(ReadRestoreMarker(o.pvcsByOrdinal[FirstMemberOrdinal])) {
+	if o.plannerState.MembershipKnown || o.cluster.Status.ClusterID != "" || restoreHasWrittenData(ParseRestoreProgressAnnotation(o.pvcsByOrdinal[FirstMemberOrdinal])) {
 		return true
 	}
-	if first := o.pvcsByOrdinal[FirstMemberOrdinal]; first != nil && ReadRestoreMarker(first) == nil && tokenComesFromRestore(nil, first.Annotations[resources.AnnotationClusterToken]) {
+	if first := o.pvcsByOrdinal[FirstMemberOrdinal]; first != nil && ParseRestoreProgressAnnotation(first) == nil && isClusterTokenFromRestore(nil, first.Annotations[resources.AnnotationClusterToken]) {
 		// A restore has written data to the first member's PVC, even though no member ID may be recorded on
 		// it yet.
 		return true
@@ -164,16 +164,16 @@ func (r *Reconciler) findObjectsToApply(ctx context.Context, o *observedCluster)
 		o.plannerState.StatefulSet.DiffersFromSpec = o.specErr == nil && r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(statefulSetReplicas(o.statefulSet))), o.statefulSet)
 	}
 	o.plannerState.ConfigMapDiffers = o.specErr == nil && r.needsApply(o, configMapKey(o), r.desiredConfigMap(o), o.configMap)
-	return r.diffObjects(ctx, o)
+	return r.compareDesiredAndLiveObjects(ctx, o)
 }
 
-func (r *Reconciler) diffObjects(ctx context.Context, o *observedCluster) error {
+func (r *Reconciler) compareDesiredAndLiveObjects(ctx context.Context, o *observedCluster) error {
 	b, name := r.newResourceBuilder(o), o.cluster.Name
 	peers, err := fetchManagedObject(ctx, r, o, "Service", resources.PeerServiceName(name), &corev1.Service{})
 	if err != nil {
 		return err
 	}
-	r.queueIfChanged(o, "Service/", kube.WithAppliedHash(b.PeerService()), peers)
+	r.queueApplyIfChanged(o, "Service/", kube.WithContentHashAnnotation(b.PeerService()), peers)
 	// Report only the name conflicts found so far to the planner, because they keep the members from running.
 	// Conflicts on the objects below, such as the client Service, do not.
 	o.plannerState.NameConflictMessage = o.nameConflictMessage()
@@ -181,17 +181,17 @@ func (r *Reconciler) diffObjects(ctx context.Context, o *observedCluster) error 
 	if err != nil {
 		return err
 	}
-	r.queueIfChanged(o, "Service/", kube.WithAppliedHash(b.ClientService()), clients)
+	r.queueApplyIfChanged(o, "Service/", kube.WithContentHashAnnotation(b.ClientService()), clients)
 	budget, err := fetchManagedObject(ctx, r, o, "PodDisruptionBudget", resources.PDBName(name), &policyv1.PodDisruptionBudget{})
 	if err != nil {
 		return err
 	}
 	if atRisk := o.plannerState.DataAtRisk(); budget == nil || o.plannerState.MembershipKnown || atRisk {
-		r.queueIfChanged(o, "PodDisruptionBudget/", kube.WithAppliedHash(b.PodDisruptionBudget(o.voterCount(), atRisk)), budget)
+		r.queueApplyIfChanged(o, "PodDisruptionBudget/", kube.WithContentHashAnnotation(b.PodDisruptionBudget(o.voterCount(), atRisk)), budget)
 	}
 	r.diffNetworkPolicy(ctx, o)
 	r.diffKeyspaceDNS(ctx, o, clients)
-	o.plannerState.ObjectNamesToApply, o.plannerState.RevertedObjectMessages = o.objectNamesInApplyOrder, o.revertedObjectMessages
+	o.plannerState.ObjectNamesToApply, o.plannerState.ObjectConflictMessages = o.objectNamesInApplyOrder, o.applyConflictMessages
 	return nil
 }
 
@@ -209,14 +209,14 @@ func configMapKey(o *observedCluster) string {
 func (r *Reconciler) needsApply(o *observedCluster, name string, desired, live client.Object) bool {
 	apply, contest := r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(o.cluster), name, desired, live, o.now)
 	if contest != "" {
-		o.revertedObjectMessages = append(o.revertedObjectMessages, contest)
+		o.applyConflictMessages = append(o.applyConflictMessages, contest)
 	}
 	return apply
 }
 
-// queueIfChanged queues an object to be applied if it is missing or out of date, unless an object that the
+// queueApplyIfChanged queues an object to be applied if it is missing or out of date, unless an object that the
 // operator does not manage has its name.
-func (r *Reconciler) queueIfChanged(o *observedCluster, kind string, desired, live client.Object) {
+func (r *Reconciler) queueApplyIfChanged(o *observedCluster, kind string, desired, live client.Object) {
 	if name := kind + desired.GetName(); !slices.Contains(o.conflictingObjectNames, name) && r.needsApply(o, name, desired, live) {
 		o.queueObjectForApply(name, desired)
 	}
@@ -252,14 +252,14 @@ func (r *Reconciler) newResourceBuilder(o *observedCluster) resources.Builder {
 // plan.MemberConfigs. While the membership is unknown, the existing entries are kept.
 func (r *Reconciler) desiredConfigMap(o *observedCluster) *corev1.ConfigMap {
 	entries, ok := plan.MemberConfigs(o.plannerState)
-	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.plannerState.ConfiguredRecoveryID == "" && ClusterTokenInConfigMap(o.configMap) == o.clusterToken() {
+	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.plannerState.RecoveryIDInConfigMap == "" && ClusterTokenInConfigMap(o.configMap) == o.clusterToken() {
 		entries = written
 	}
 	members := make([]resources.MemberConfig, 0, len(entries))
 	for _, e := range entries {
 		members = append(members, resources.MemberConfig{Ordinal: e.Ordinal, BootstrapsNewCluster: e.BootstrapNewCluster, PeerOrdinals: e.PeerOrdinals, ForceNewClusterID: e.QuorumRecoveryID, TLSPeerOrdinals: e.TLSPeerOrdinals})
 	}
-	return kube.WithAppliedHash(r.newResourceBuilder(o).WithClusterToken(o.clusterToken()).ConfigMap(members, o.tlsModesInUse()...))
+	return kube.WithContentHashAnnotation(r.newResourceBuilder(o).WithClusterToken(o.clusterToken()).ConfigMap(members, o.tlsModesInUse()...))
 }
 
 // tlsModesInUse returns the TLS modes of all member pods and of the pod template, which differ during a
@@ -319,10 +319,10 @@ func (o *observedCluster) existingMemberConfigs() []plan.MemberConfig {
 func (r *Reconciler) desiredStatefulSet(o *observedCluster, replicas int) *appsv1.StatefulSet {
 	set := r.newResourceBuilder(o).WithClusterToken(o.clusterToken()).WithArchitectures(r.desiredArchitectures(o)).StatefulSet(replicas)
 	if o.mustKeepPreviousImage() {
-		setContainerImage(&set.Spec.Template.Spec, o.appliedImage())
+		setContainerImage(&set.Spec.Template.Spec, o.lastAppliedImage())
 	}
 	set.Annotations = o.withImageAnnotation(set.Annotations, containerImage(&set.Spec.Template.Spec))
-	set = kube.WithAppliedHash(set)
+	set = kube.WithContentHashAnnotation(set)
 	if o.statefulSet != nil {
 		set.Spec.VolumeClaimTemplates = o.statefulSet.Spec.DeepCopy().VolumeClaimTemplates
 	}
@@ -338,12 +338,12 @@ func statefulSetReplicas(set *appsv1.StatefulSet) int32 {
 
 // lastOperation returns the operation in progress, such as scaling or a rolling restart, as recorded in
 // status.operation by the previous reconcile. The planner uses its start time to detect timeouts.
-func (o *observedCluster) lastOperation() plan.ReportedOperation {
+func (o *observedCluster) lastOperation() plan.OperationStatus {
 	s := o.cluster.Status.Operation
 	if s == nil {
-		return plan.ReportedOperation{MemberOrdinal: -1}
+		return plan.OperationStatus{MemberOrdinal: -1}
 	}
-	op := plan.ReportedOperation{Type: s.Type, MemberOrdinal: -1, Reason: s.Step}
+	op := plan.OperationStatus{Type: s.Type, MemberOrdinal: -1, Reason: s.Step}
 	if ordinal, ok := resources.ParsePodOrdinal(o.cluster.Name, s.Member); ok {
 		op.MemberOrdinal = ordinal
 	}

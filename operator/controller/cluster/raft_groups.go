@@ -30,31 +30,31 @@ const (
 	// it tries to move a different keyspace.
 	keyspaceMoveTimeout = 30 * time.Minute
 
-	reasonLoadUnknown = "LoadUnknown"
+	reasonRaftGroupLoadUnknown = "LoadUnknown"
 )
 
 // raftGroupBalancer is the in-memory state for balancing the load across one cluster's Raft groups. A
 // restarted operator starts a new measurement.
 type raftGroupBalancer struct {
 	clusterUID types.UID
-	// windowStartSample holds the members' load counters at the start of the current measurement window. It
+	// countersAtWindowStart holds the members' load counters at the start of the current measurement window. It
 	// is nil if no measurement is running.
-	windowStartSample *groups.CounterSample
+	countersAtWindowStart *groups.CounterSample
 	// latestLoad is the latest measurement of the Raft groups' load, adjusted for the keyspaces that were
 	// moved since. It is nil until a measurement completes, and is reset to nil when no more rebalancing is
 	// needed.
 	latestLoad      *groups.LoadMeasurement
 	groupsChangedAt time.Time
-	// moveFailedByKeyspace holds the names of the keyspaces whose move to another Raft group failed. They are
+	// keyspacesWithFailedMove holds the names of the keyspaces whose move to another Raft group failed. They are
 	// not tried again until the balancer is reset, which happens when the cluster is reconfigured or a member
 	// is unready.
-	moveFailedByKeyspace map[string]bool
+	keyspacesWithFailedMove map[string]bool
 	// activeKeyspaceMove is the move of a keyspace to another Raft group that is in progress, or nil.
 	activeKeyspaceMove *groups.Decision
-	// moveStartedAt is when the operator first requested activeKeyspaceMove.
-	moveStartedAt time.Time
-	// moveAccepted is true once the members have started activeKeyspaceMove.
-	moveAccepted bool
+	// keyspaceMoveStartedAt is when the operator first requested activeKeyspaceMove.
+	keyspaceMoveStartedAt time.Time
+	// keyspaceMoveAccepted is true once the members have started activeKeyspaceMove.
+	keyspaceMoveAccepted bool
 }
 
 // raftGroupBalancerRegistry holds the balancer of each cluster whose Raft groups the operator manages. Each
@@ -107,15 +107,15 @@ func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster
 	g := r.raftGroupBalancers.getOrCreate(o.cluster)
 	w := groups.State{
 		Now: o.now, MaxGroups: maxRaftGroups(o.cluster), VoterCount: o.voterCount(), FreeBytes: o.freeBytesForKeyspaceMove(), GroupsChangedAt: g.groupsChangedAt,
-		MembersMissing:  o.allMembersReadyCondition().Status != metav1.ConditionTrue,
-		ClusterChanging: d.Reason != plan.ReasonFullyReconciled || len(d.BlockingProblems) > 0 || o.upToDateCondition().Status != metav1.ConditionTrue,
+		HasUnreadyMembers: o.allMembersReadyCondition().Status != metav1.ConditionTrue,
+		ClusterChanging:   d.Reason != plan.ReasonFullyReconciled || len(d.SpecProblems) > 0 || o.upToDateCondition().Status != metav1.ConditionTrue,
 	}
-	if w.MembersMissing || w.ClusterChanging {
+	if w.HasUnreadyMembers || w.ClusterChanging {
 		// Discard the load measurement, because the load may be different after the cluster has finished
 		// changing.
 		*g = raftGroupBalancer{clusterUID: g.clusterUID, groupsChangedAt: g.groupsChangedAt}
 	} else if err := r.measureRaftGroupLoad(ctx, o, g); err != nil {
-		o.setRaftGroupsStatus(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
+		o.setRaftGroupsStatus(reasonRaftGroupLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
 		return
 	}
 	if g.activeKeyspaceMove != nil {
@@ -129,7 +129,7 @@ func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster
 	case groups.AddGroup:
 		r.addRaftGroup(ctx, o, g, next)
 	case groups.MoveKeyspace:
-		g.activeKeyspaceMove, g.moveStartedAt = &next, o.now
+		g.activeKeyspaceMove, g.keyspaceMoveStartedAt = &next, o.now
 		r.moveKeyspace(ctx, o, g)
 	case groups.NoAction:
 		if next.Reason != groups.ReasonLoadSettling {
@@ -144,7 +144,7 @@ func (r *Reconciler) measureRaftGroupLoad(ctx context.Context, o *observedCluste
 		return nil
 	}
 	g.latestLoad = nil
-	if g.windowStartSample != nil && o.now.Before(g.windowStartSample.SampledAt.Add(loadMeasurementWindow)) {
+	if g.countersAtWindowStart != nil && o.now.Before(g.countersAtWindowStart.SampledAt.Add(loadMeasurementWindow)) {
 		return nil
 	}
 	endpoints := map[member.ID]string{}
@@ -155,23 +155,23 @@ func (r *Reconciler) measureRaftGroupLoad(ctx context.Context, o *observedCluste
 	if err != nil {
 		return err
 	}
-	o.capCPUCountsAtLimit(work.CPUUsageByMember)
+	o.clampCPUCountsToContainerLimit(work.CPUUsageByMember)
 	now := groups.CounterSample{SampledAt: o.now, DefaultKeyspaceRevision: o.memberResponses.HighestRevision(), ClusterLoad: work}
-	if g.windowStartSample != nil {
-		g.latestLoad = groups.MeasureLoad(*g.windowStartSample, now)
+	if g.countersAtWindowStart != nil {
+		g.latestLoad = groups.MeasureLoad(*g.countersAtWindowStart, now)
 	}
 	if g.latestLoad != nil {
 		for i := range g.latestLoad.Keyspaces {
-			g.latestLoad.Keyspaces[i].MoveFailed = g.moveFailedByKeyspace[g.latestLoad.Keyspaces[i].Name]
+			g.latestLoad.Keyspaces[i].MoveFailed = g.keyspacesWithFailedMove[g.latestLoad.Keyspaces[i].Name]
 		}
 	}
-	g.windowStartSample, o.raftGroupsStatus.Count = &now, int32(len(work.Groups))
+	g.countersAtWindowStart, o.raftGroupsStatus.Count = &now, int32(len(work.Groups))
 	return nil
 }
 
-// capCPUCountsAtLimit caps the number of CPUs that each member reports at the CPU limit of its container. The
+// clampCPUCountsToContainerLimit caps the number of CPUs that each member reports at the CPU limit of its container. The
 // Go runtime never reports fewer than two CPUs, which overstates the capacity of a member with a lower limit.
-func (o *observedCluster) capCPUCountsAtLimit(all map[member.ID]member.CPUUsage) {
+func (o *observedCluster) clampCPUCountsToContainerLimit(all map[member.ID]member.CPUUsage) {
 	if o.cluster.Spec.Resources == nil {
 		return
 	}
@@ -187,15 +187,15 @@ func (o *observedCluster) capCPUCountsAtLimit(all map[member.ID]member.CPUUsage)
 // so after a failure the load measurement is discarded, and the next one counts the groups again.
 func (r *Reconciler) addRaftGroup(ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision) {
 	id, err := o.memberClient.AddGroup(ctx, o.voterEndpoints())
-	g.windowStartSample = nil
+	g.countersAtWindowStart = nil
 	if err != nil {
 		g.latestLoad = nil
-		r.recordGroupChangeFailure(ctx, o, d, err)
+		r.recordRaftGroupChangeFailure(ctx, o, d, err)
 		return
 	}
 	g.latestLoad.Groups = append(g.latestLoad.Groups, groups.GroupLoad{ID: id})
 	o.raftGroupsStatus.Count = int32(len(g.latestLoad.Groups))
-	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.SourceGroupID))
+	r.recordRaftGroupChange(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.SourceGroupID))
 }
 
 // moveKeyspace asks the members to move a keyspace to another Raft group, or polls a move that is in
@@ -204,20 +204,20 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *ra
 	d := *g.activeKeyspaceMove
 	err := o.memberClient.MoveKeyspace(ctx, o.voterEndpoints(), d.KeyspaceName, d.TargetGroupID)
 	justStarted := errors.Is(err, member.ErrKeyspaceMoveStarted)
-	if errors.Is(err, member.ErrKeyspaceMoving) && !(justStarted && g.moveAccepted) && o.now.Before(g.moveStartedAt.Add(keyspaceMoveTimeout)) {
-		g.moveAccepted = g.moveAccepted || justStarted
+	if errors.Is(err, member.ErrKeyspaceMoving) && !(justStarted && g.keyspaceMoveAccepted) && o.now.Before(g.keyspaceMoveStartedAt.Add(keyspaceMoveTimeout)) {
+		g.keyspaceMoveAccepted = g.keyspaceMoveAccepted || justStarted
 		return
 	}
-	if justStarted && g.moveAccepted {
+	if justStarted && g.keyspaceMoveAccepted {
 		err = errors.New("the members aborted the move; see the log of the leader of Raft group 1 for the cause")
 	}
-	g.windowStartSample, g.activeKeyspaceMove, g.moveAccepted = nil, nil, false
+	g.countersAtWindowStart, g.activeKeyspaceMove, g.keyspaceMoveAccepted = nil, nil, false
 	if err != nil { // mark this keyspace as failed, so that a different one is moved after the next load measurement
-		if g.moveFailedByKeyspace == nil {
-			g.moveFailedByKeyspace = map[string]bool{}
+		if g.keyspacesWithFailedMove == nil {
+			g.keyspacesWithFailedMove = map[string]bool{}
 		}
-		g.latestLoad, g.moveFailedByKeyspace[d.KeyspaceName] = nil, true
-		r.recordGroupChangeFailure(ctx, o, d, err)
+		g.latestLoad, g.keyspacesWithFailedMove[d.KeyspaceName] = nil, true
+		r.recordRaftGroupChangeFailure(ctx, o, d, err)
 		return
 	}
 	for i := range g.latestLoad.Keyspaces {
@@ -225,17 +225,17 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *ra
 			k.GroupID = d.TargetGroupID
 		}
 	}
-	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.KeyspaceName, d.SourceGroupID, d.TargetGroupID))
+	r.recordRaftGroupChange(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.KeyspaceName, d.SourceGroupID, d.TargetGroupID))
 }
 
-func (r *Reconciler) recordGroupChange(ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision, message string) {
+func (r *Reconciler) recordRaftGroupChange(ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision, message string) {
 	g.groupsChangedAt = o.now
 	o.raftGroupsStatus.LastChange, o.raftGroupsStatus.LastChangeTime = message, ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
 	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", message)
 }
 
-func (r *Reconciler) recordGroupChangeFailure(ctx context.Context, o *observedCluster, d groups.Decision, err error) {
+func (r *Reconciler) recordRaftGroupChangeFailure(ctx context.Context, o *observedCluster, d groups.Decision, err error) {
 	ctrl.LoggerFrom(ctx).Info("step failed", "step", string(d.Action), "reason", d.Reason, "error", err.Error())
 	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
@@ -244,7 +244,7 @@ func (r *Reconciler) recordGroupChangeFailure(ctx context.Context, o *observedCl
 // not replace the result of the last load measurement with "measuring", nor one measurement error with
 // another.
 func (o *observedCluster) setRaftGroupsStatus(reason, message string) {
-	if reason == groups.ReasonMeasuringLoad && groups.IsMeasurementResultReason(o.raftGroupsStatus.Reason) || reason == reasonLoadUnknown && o.raftGroupsStatus.Reason == reason {
+	if reason == groups.ReasonMeasuringLoad && groups.IsNoChangeReason(o.raftGroupsStatus.Reason) || reason == reasonRaftGroupLoadUnknown && o.raftGroupsStatus.Reason == reason {
 		return
 	}
 	o.raftGroupsStatus.Reason, o.raftGroupsStatus.Message = reason, message

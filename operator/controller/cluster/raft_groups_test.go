@@ -41,14 +41,14 @@ func TestMoveKeyspace(t *testing.T) {
 		began := time.Now()
 		g := &raftGroupBalancer{
 			latestLoad:         &groups.LoadMeasurement{Keyspaces: []groups.KeyspaceLoad{{Name: "a", GroupID: 1}}},
-			activeKeyspaceMove: &groups.Decision{Action: groups.MoveKeyspace, KeyspaceName: "a", SourceGroupID: 1, TargetGroupID: 2}, moveStartedAt: began,
+			activeKeyspaceMove: &groups.Decision{Action: groups.MoveKeyspace, KeyspaceName: "a", SourceGroupID: 1, TargetGroupID: 2}, keyspaceMoveStartedAt: began,
 		}
 		for pass := 0; g.activeKeyspaceMove != nil && pass < 20; pass++ {
 			o := &observedCluster{now: began.Add(time.Duration(pass) * time.Minute), cluster: testCluster(), memberClient: access, raftGroupsStatus: &v1alpha1.GroupsStatus{}}
 			r.moveKeyspace(t.Context(), o, g)
 		}
-		if access.calls != c.calls || g.moveFailedByKeyspace["a"] == c.moved {
-			t.Errorf("%s: %d calls, and it stays: %t", name, access.calls, g.moveFailedByKeyspace["a"])
+		if access.calls != c.calls || g.keyspacesWithFailedMove["a"] == c.moved {
+			t.Errorf("%s: %d calls, and it stays: %t", name, access.calls, g.keyspacesWithFailedMove["a"])
 		}
 	}
 }

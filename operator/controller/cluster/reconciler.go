@@ -140,7 +140,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 			return ctrl.Result{}, err
 		}
 		if err = errors.Join(r.removePodFinalizers(ctx, req.NamespacedName), r.removePVCFinalizers(ctx, req.NamespacedName)); isTransientError(err) {
-			return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
+			return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 		}
 		return ctrl.Result{}, err
 	}
@@ -163,7 +163,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	actErr := r.executeAndRecordStep(ctx, o, d)
 	// The members are not ready for this change yet. Report that the operator is waiting instead of reporting
 	// an error, unless the planner specified a failure reason for the step.
-	if errors.Is(actErr, member.ErrNotReadyForChange) && d.ReasonIfStepFails == "" {
+	if errors.Is(actErr, member.ErrTemporarilyRejected) && d.ReasonIfStepFails == "" {
 		d, actErr = o.plannerState.PostponeRejectedStep(d, actErr.Error()), nil
 	}
 	r.updateCASecretOwners(ctx, o)
@@ -181,23 +181,23 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 func (r *Reconciler) requeueResult(o *observedCluster, d plan.Decision, actErr error) (ctrl.Result, error) {
 	switch {
 	case isTransientError(actErr):
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Step.Action != plan.NoAction:
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
 	case d.Reason == plan.ReasonDeleting:
 		return ctrl.Result{}, nil
 	case d.IsWaiting() && !d.IsWaitOverdue(o.now):
-		return ctrl.Result{RequeueAfter: min(r.RequeueIntervals.WhileWaiting, max(r.RequeueIntervals.AfterStep, d.WaitDeadline.Sub(o.now)))}, nil
+		return ctrl.Result{RequeueAfter: min(r.RequeueIntervals.WaitingPollInterval, max(r.RequeueIntervals.DelayAfterChange, d.WaitDeadline.Sub(o.now)))}, nil
 	case d.IsWaiting(), o.raftGroupChangePending():
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileIdle}, nil
+	return ctrl.Result{RequeueAfter: r.RequeueIntervals.IdlePollInterval}, nil
 }
 
 // isTransientError reports whether an action failed only because an object changed after it was observed, or
 // because the members are not ready yet. The next reconcile retries, and the failure is not reported.
 func isTransientError(err error) bool {
-	return kube.IsStaleObservation(err) || errors.Is(err, member.ErrNotReadyForChange)
+	return kube.IsStaleReadError(err) || errors.Is(err, member.ErrTemporarilyRejected)
 }

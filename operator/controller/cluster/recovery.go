@@ -27,12 +27,12 @@ func IsRecoveringQuorum(pvc *corev1.PersistentVolumeClaim) bool {
 	return pvc.Annotations[annotationQuorumRecovery] != ""
 }
 
-// fillRecoveryState adds the state needed for a quorum recovery to the planner's input.
-func (o *observedCluster) fillRecoveryState() {
+// fillQuorumRecoveryState adds the state needed for a quorum recovery to the planner's input.
+func (o *observedCluster) fillQuorumRecoveryState() {
 	w := &o.plannerState
 	requests := o.completedRequestIDs()
-	w.QuorumRecoveryApproved, w.NextRecoveryApprovalValue = IsQuorumRecoveryApproved(o.cluster, requests), NextRecoveryApprovalValue(o.cluster, requests)
-	w.RecoveryApprovalUsed = slices.Contains(requests, RecoveryApprovalRequestID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
+	w.QuorumRecoveryApproved, w.NextRecoveryApprovalValue = IsQuorumRecoveryApproved(o.cluster, requests), UnusedQuorumRecoveryApproval(o.cluster, requests)
+	w.QuorumRecoveryApprovalUsed = slices.Contains(requests, QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
 	w.SurvivorsByOrdinal = map[int]plan.SurvivorRaftState{}
 	for ordinal := range o.podsByOrdinal {
 		s, ok := o.reportedMemberStatus(ordinal)
@@ -43,10 +43,10 @@ func (o *observedCluster) fillRecoveryState() {
 		survivor := plan.SurvivorRaftState{
 			MemberID: plan.MemberID(s.ID), LastLogTerm: s.LastLogTerm, LastLogIndex: s.LastLogIndex, CommitIndex: s.RaftIndex,
 		}
-		if s.LogEndByGroup != nil {
+		if s.LastLogEntryByGroup != nil {
 			survivor.LastEntryByGroupID = map[int]plan.RaftLogPosition{}
 		}
-		for group, end := range s.LogEndByGroup {
+		for group, end := range s.LastLogEntryByGroup {
 			survivor.LastEntryByGroupID[group] = plan.RaftLogPosition(end)
 		}
 		w.SurvivorsByOrdinal[ordinal] = survivor
@@ -56,7 +56,7 @@ func (o *observedCluster) fillRecoveryState() {
 	}
 	for _, e := range o.existingMemberConfigs() {
 		if e.QuorumRecoveryID != "" {
-			w.ConfiguredRecoveryID = e.QuorumRecoveryID
+			w.RecoveryIDInConfigMap = e.QuorumRecoveryID
 		}
 	}
 }
@@ -124,17 +124,17 @@ func (o *observedCluster) startQuorumRecoveryPatch(s plan.Step) (map[string]any,
 	return kube.AnnotationPatch(annotationQuorumRecovery, string(text)), nil
 }
 
-// removeRecoveryApproval removes the single-use annotation with which the user approved a quorum recovery. It
+// removeQuorumRecoveryApproval removes the single-use annotation with which the user approved a quorum recovery. It
 // first records the annotation's value as used on a member's PVC, so that the approval has no effect if a
 // GitOps tool adds it again. Later steps copy that record to the other PVCs. The operator modifies no other
 // part of a MetaStoreCluster, except for finalizers and the status.
-func (r *Reconciler) removeRecoveryApproval(ctx context.Context, o *observedCluster) error {
+func (r *Reconciler) removeQuorumRecoveryApproval(ctx context.Context, o *observedCluster) error {
 	i := slices.IndexFunc(o.plannerState.Members, func(m plan.Member) bool {
 		return m.Responsive && o.pvcsByOrdinal[m.Ordinal] != nil && !o.plannerState.VolumesByOrdinal[m.Ordinal].Terminating
 	})
 	if i >= 0 {
 		annotations := map[string]any{}
-		AnnotateCompletedRequests(annotations, append(o.completedRequestIDs(), RecoveryApprovalRequestID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
+		AnnotateCompletedRequests(annotations, append(o.completedRequestIDs(), QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
 		if err := r.patchPVC(ctx, o.pvcsByOrdinal[o.plannerState.Members[i].Ordinal], map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
 			return err
 		}

@@ -23,9 +23,9 @@ import (
 // cluster controller and the restore controller coordinate through an annotation on that member's PVC.
 const FirstMemberOrdinal = 0
 
-// ReadRestoreMarker parses the annotation that records the progress of a restore on the first member's PVC.
+// ParseRestoreProgressAnnotation parses the annotation that records the progress of a restore on the first member's PVC.
 // It returns nil if there is no valid annotation.
-func ReadRestoreMarker(pvc *corev1.PersistentVolumeClaim) *restore.ProgressMarker {
+func ParseRestoreProgressAnnotation(pvc *corev1.PersistentVolumeClaim) *restore.ProgressMarker {
 	text, ok := "", false
 	if pvc != nil {
 		text, ok = pvc.Annotations[plan.AnnotationRestore]
@@ -37,10 +37,10 @@ func ReadRestoreMarker(pvc *corev1.PersistentVolumeClaim) *restore.ProgressMarke
 	return m
 }
 
-// RestoreMarkerPatch returns a patch that records the progress of a restore in an annotation on the first
+// RestoreProgressPatch returns a patch that records the progress of a restore in an annotation on the first
 // member's PVC. The patch fails if the PVC has changed since it was observed, because both the cluster
 // controller and the restore controller write the annotation.
-func RestoreMarkerPatch(pvc *corev1.PersistentVolumeClaim, m restore.ProgressMarker) (map[string]any, error) {
+func RestoreProgressPatch(pvc *corev1.PersistentVolumeClaim, m restore.ProgressMarker) (map[string]any, error) {
 	text, err := json.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("encode the restore annotation for PVC %s: %w", pvc.Name, err)
@@ -58,7 +58,7 @@ func (r *Reconciler) fillRestoreState(ctx context.Context, o *observedCluster) e
 	if b := o.cluster.Spec.Bootstrap; b != nil {
 		w.Spec.BootstrapRestoreName = b.Restore
 	}
-	if m := ReadRestoreMarker(o.pvcsByOrdinal[FirstMemberOrdinal]); m != nil {
+	if m := ParseRestoreProgressAnnotation(o.pvcsByOrdinal[FirstMemberOrdinal]); m != nil {
 		w.ActiveRestore = &plan.ActiveRestore{Name: m.RestoreName, Phase: m.Phase, PreRestoreRevision: m.PreRestoreRevision}
 		restoreObj, err := kube.GetOrNil(ctx, o.reader, o.cluster, m.RestoreName, &v1alpha1.MetaStoreRestore{})
 		if err != nil {
@@ -66,10 +66,10 @@ func (r *Reconciler) fillRestoreState(ctx context.Context, o *observedCluster) e
 		}
 		w.ActiveRestore.RestoreObjectDeleted = restoreObj == nil || string(restoreObj.UID) != m.RestoreUID
 	}
-	w.DropOtherClusterResponses()
+	w.DiscardResponsesFromOtherClusters()
 	w.Bootstrapped = o.isBootstrapped()
 	token := o.clusterToken()
-	w.DataComesFromRestore = tokenComesFromRestore(nil, token)
+	w.DataComesFromRestore = isClusterTokenFromRestore(nil, token)
 	if w.Spec.BootstrapRestoreName != "" && w.ActiveRestore == nil {
 		if err := r.fillBootstrapState(ctx, o, token); err != nil {
 			return err
@@ -77,7 +77,7 @@ func (r *Reconciler) fillRestoreState(ctx context.Context, o *observedCluster) e
 	}
 	requests := o.completedRequestIDs()
 	for ordinal, v := range w.VolumesByOrdinal {
-		v.LacksCompletedRequestIDs = pvcLacksRequestIDs(o.pvcsByOrdinal[ordinal], requests)
+		v.RestoreHistoryIncomplete = pvcMissesCompletedRequestIDs(o.pvcsByOrdinal[ordinal], requests)
 		v.ClusterTokenDiffers = token != "" && o.pvcsByOrdinal[ordinal].Annotations[resources.AnnotationClusterToken] != token
 		w.VolumesByOrdinal[ordinal] = v
 	}
@@ -91,8 +91,8 @@ func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observedCluster,
 	if err != nil {
 		return err
 	}
-	if restoreObj != nil && tokenComesFromRestore(restoreObj, token) {
-		o.bootstrapRestoreRequestID = RestoreRequestID(restoreObj)
+	if restoreObj != nil && isClusterTokenFromRestore(restoreObj, token) {
+		o.bootstrapRestoreID = RestoreRequestID(restoreObj)
 	}
 	if o.cluster.Status.ClusterID != "" {
 		return nil
@@ -100,7 +100,7 @@ func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observedCluster,
 	if restoreObj != nil && meta.IsStatusConditionTrue(restoreObj.Status.Conditions, v1alpha1.ConditionFailed) {
 		w.BootstrapRestoreError = meta.FindStatusCondition(restoreObj.Status.Conditions, v1alpha1.ConditionFailed).Message
 	}
-	restored := tokenComesFromRestore(restoreObj, token) || restoreObj != nil && slices.Contains(o.completedRequestIDs(), RestoreRequestID(restoreObj))
+	restored := isClusterTokenFromRestore(restoreObj, token) || restoreObj != nil && slices.Contains(o.completedRequestIDs(), RestoreRequestID(restoreObj))
 	w.HasPreviousClusterData = w.Bootstrapped && !restored
 	return nil
 }
@@ -111,19 +111,19 @@ func RestoredClusterToken(c *v1alpha1.MetaStoreCluster, r *v1alpha1.MetaStoreRes
 	return string(c.UID) + "-" + string(r.UID)
 }
 
-// tokenComesFromRestore reports whether an initial-cluster-token was assigned by restore r, or by any restore
+// isClusterTokenFromRestore reports whether an initial-cluster-token was assigned by restore r, or by any restore
 // if r is nil. The length tells them apart: a restore assigns a token of two UIDs, while a cluster that
 // started empty uses a single UID.
-func tokenComesFromRestore(r *v1alpha1.MetaStoreRestore, token string) bool {
+func isClusterTokenFromRestore(r *v1alpha1.MetaStoreRestore, token string) bool {
 	if r == nil {
 		return len(token) > len("00000000-0000-0000-0000-000000000000")
 	}
 	return strings.HasSuffix(token, "-"+string(r.UID))
 }
 
-// holdsRestoredData reports whether a restore has progressed far enough that the first member's volume holds
+// restoreHasWrittenData reports whether a restore has progressed far enough that the first member's volume holds
 // the restored data.
-func holdsRestoredData(m *restore.ProgressMarker) bool {
+func restoreHasWrittenData(m *restore.ProgressMarker) bool {
 	return m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing)
 }
 
@@ -138,7 +138,7 @@ func holdsRestoredData(m *restore.ProgressMarker) bool {
 // version that did not record tokens. Members then skip the token check.
 func (o *observedCluster) clusterToken() string {
 	first := o.pvcsByOrdinal[FirstMemberOrdinal]
-	if m := ReadRestoreMarker(first); holdsRestoredData(m) {
+	if m := ParseRestoreProgressAnnotation(first); restoreHasWrittenData(m) {
 		return m.ClusterToken
 	}
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
@@ -147,7 +147,7 @@ func (o *observedCluster) clusterToken() string {
 			return t
 		}
 	}
-	if t := o.firstPVCClusterToken(); t != "" {
+	if t := o.clusterTokenFromFirstPVC(); t != "" {
 		return t
 	}
 	switch {
@@ -161,9 +161,9 @@ func (o *observedCluster) clusterToken() string {
 	return string(o.cluster.UID)
 }
 
-// firstPVCClusterToken returns the initial-cluster-token in the annotations of the first member's PVC. If
+// clusterTokenFromFirstPVC returns the initial-cluster-token in the annotations of the first member's PVC. If
 // that PVC is missing or terminating, the token is read from the StatefulSet's volume claim template.
-func (o *observedCluster) firstPVCClusterToken() string {
+func (o *observedCluster) clusterTokenFromFirstPVC() string {
 	if c := o.pvcsByOrdinal[FirstMemberOrdinal]; c != nil && c.DeletionTimestamp == nil {
 		return c.Annotations[resources.AnnotationClusterToken]
 	}
@@ -194,7 +194,7 @@ func ClusterTokenInConfigMap(configMap *corev1.ConfigMap) string {
 // member is serving, by updating the restore annotation on the first member's PVC.
 func (r *Reconciler) acknowledgeRestorePhase(ctx context.Context, o *observedCluster, s plan.Step) error {
 	pvc := o.pvcsByOrdinal[FirstMemberOrdinal]
-	m := ReadRestoreMarker(pvc)
+	m := ParseRestoreProgressAnnotation(pvc)
 	if m == nil {
 		return kube.ErrStaleObservation
 	}
@@ -203,7 +203,7 @@ func (r *Reconciler) acknowledgeRestorePhase(ctx context.Context, o *observedClu
 	if s.Action == plan.MarkRestoreServing {
 		m.Phase = plan.RestoreServing
 	}
-	patch, err := RestoreMarkerPatch(pvc, *m)
+	patch, err := RestoreProgressPatch(pvc, *m)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ func (r *Reconciler) selfSignedMemberCert(ctx context.Context, o *observedCluste
 	if ca.IsEmpty() || err != nil {
 		return nil, err // no certificate is issued until the new CA has been stored in its Secret
 	}
-	existing := o.tls.publishedCertsByRole[e]
+	existing := o.tls.mountedCertsByRole[e]
 	names := r.certificateDNSNames(o, e)
 	commonName, usage := o.certSubjectAndKeyUsages(e)
 	if pki.IsSignedBy(existing.Cert, ca.Cert) && !pki.NeedsRenewal(existing.Cert, o.now, names...) && existing.KeyMatchesCert() && pki.HasUsages(existing.Cert, usage) {
@@ -101,7 +101,7 @@ func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluste
 	// A merge patch replaces the whole list, so it must fail if the object has changed since it was read.
 	// Otherwise it could undo another client's change to the list.
 	err := kube.PatchIfUIDMatches(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
-	if err != nil && !kube.IsStaleObservation(err) {
+	if err != nil && !kube.IsStaleReadError(err) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
 			"Secret %s may be deleted before the PVCs, because its owners cannot be set: %v", s.Name, err)
 	}
@@ -111,7 +111,7 @@ func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluste
 // that verifies the members. existing is the current client certificate. During a CA rotation, the client
 // certificate is reissued after the members' certificates, so that all members already trust the new CA.
 func (r *Reconciler) selfSignedClientCert(o *observedCluster, existing pki.KeyPair) (pki.KeyPair, error) {
-	members := o.tls.publishedCertsByRole[resources.RoleClient]
+	members := o.tls.mountedCertsByRole[resources.RoleClient]
 	if members.IsEmpty() || o.tls.caSecret == nil {
 		return existing, nil
 	}

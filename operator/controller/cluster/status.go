@@ -25,8 +25,8 @@ import (
 func (r *Reconciler) updateStatus(ctx context.Context, o *observedCluster, d plan.Decision, actErr error) error {
 	updated := o.cluster.DeepCopy()
 	updated.Status = r.newStatus(o, d, actErr)
-	updated.Status.DefaultImage = r.nextDefaultImage(o)
-	updated.Status.Architectures = r.reportedArchitectures(o)
+	updated.Status.DefaultImage = r.defaultImageForStatus(o)
+	updated.Status.Architectures = r.architecturesForStatus(o)
 	r.reportCertificateExpiry(o, updated)
 	o.setUpgradeStatus(&updated.Status)
 	o.setMetrics(&updated.Status)
@@ -82,7 +82,7 @@ func (r *Reconciler) newStatus(o *observedCluster, d plan.Decision, actErr error
 	}
 	if o.specErr == nil {
 		s.EffectiveTuning = o.effectiveTuning.DeepCopy()
-		s.EffectiveTuning.ConfirmedBy, _ = o.countMembersMatchingTuning()
+		s.EffectiveTuning.ConfirmedBy, _ = o.countMembersWithDesiredTuning()
 	}
 	// Update status.revision only while the cluster has quorum. Otherwise, a member may report a revision
 	// that no client has seen.
@@ -220,20 +220,20 @@ func (o *observedCluster) operationStatus(d plan.Decision, actErr error) *v1alph
 	return s
 }
 
-// stalledReason reports whether and why the cluster needs manual intervention: the operator has waited for
+// stalledConditionReason reports whether and why the cluster needs manual intervention: the operator has waited for
 // something past its deadline, part of the spec cannot be applied, or the API server rejects a step.
-func (o *observedCluster) stalledReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
+func (o *observedCluster) stalledConditionReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
 	var status apierrors.APIStatus
-	d.BlockingProblems = slices.DeleteFunc(slices.Clone(d.BlockingProblems), func(b plan.BlockingProblem) bool { return o.now.Before(b.ToleratedUntil) })
+	d.SpecProblems = slices.DeleteFunc(slices.Clone(d.SpecProblems), func(b plan.SpecProblem) bool { return o.now.Before(b.GracePeriodEnd) })
 	switch {
 	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
 		return "ActionRefused", fmt.Sprintf("%s; the API server rejected this step: %s", d.Message, status.Status().Message), true
-	case len(d.BlockingProblems) > 0 && d.BlockingProblems[0].BlocksProgress:
-		return d.BlockingProblems[0].Reason, d.BlockingProblems[0].Message, true
+	case len(d.SpecProblems) > 0 && d.SpecProblems[0].IsLikelyRootCause:
+		return d.SpecProblems[0].Reason, d.SpecProblems[0].Message, true
 	case d.IsWaitOverdue(o.now):
 		return d.Reason, d.Message, true
-	case len(d.BlockingProblems) > 0:
-		return d.BlockingProblems[0].Reason, d.BlockingProblems[0].Message, true
+	case len(d.SpecProblems) > 0:
+		return d.SpecProblems[0].Reason, d.SpecProblems[0].Message, true
 	}
 	return "", "", false
 }

@@ -16,11 +16,11 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// specWithExpandedVolumeSize returns a copy of the cluster with spec.storage.size set to the volume size
+// copyWithExpandedVolumeSize returns a copy of the cluster with spec.storage.size set to the volume size
 // after automatic expansion. The operator never modifies the stored spec, so it reads this size from the PVCs
 // and the volume claim template. It ignores a PVC larger than autoGrow.maxSize, which someone else must have
 // resized.
-func (o *observedCluster) specWithExpandedVolumeSize() *v1alpha1.MetaStoreCluster {
+func (o *observedCluster) copyWithExpandedVolumeSize() *v1alpha1.MetaStoreCluster {
 	out := o.cluster.DeepCopy()
 	storage := &out.Spec.Storage
 	raiseTo := func(q *resource.Quantity) {

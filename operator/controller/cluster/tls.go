@@ -18,9 +18,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationCertChangedPrefix, followed by a certificate role such as "client" or "peer", names an annotation
+// certUpdatedAtAnnotationPrefix, followed by a certificate role such as "client" or "peer", names an annotation
 // on the members' TLS Secret. Its value is the time at which that role's certificates were last written.
-const annotationCertChangedPrefix = "metastore.io/changed-"
+const certUpdatedAtAnnotationPrefix = "metastore.io/changed-"
 
 // tlsState is the observed state of a cluster's TLS certificates and their Secrets.
 //
@@ -35,9 +35,9 @@ type tlsState struct {
 	mountedSecretName, clientSecretName string
 	// caSecret is the Secret with the operator's own CAs, or nil if it does not exist.
 	caSecret *corev1.Secret
-	// publishedCertsByRole holds the certificates and CA bundles that are currently in the members' TLS
+	// mountedCertsByRole holds the certificates and CA bundles that are currently in the members' TLS
 	// Secret, by role (client, peer or admin).
-	publishedCertsByRole map[resources.CertRole]pki.PublishedKeyPair
+	mountedCertsByRole map[resources.CertRole]pki.DeployedKeyPair
 	// extraTrustedCAs holds the PEM-encoded CAs that the spec configures for the client port. The operator
 	// trusts them in addition to the CAs that are already in the members' TLS Secret.
 	extraTrustedCAs []byte
@@ -99,7 +99,7 @@ var (
 
 // observeTLS reads the TLS Secrets and queues those that must be written.
 func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
-	o.tls.publishedCertsByRole, o.tls.statusMessageByCertName = map[resources.CertRole]pki.PublishedKeyPair{}, map[string]string{}
+	o.tls.mountedCertsByRole, o.tls.statusMessageByCertName = map[resources.CertRole]pki.DeployedKeyPair{}, map[string]string{}
 	if !o.needsTLS() {
 		return nil
 	}
@@ -109,29 +109,29 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 		return err
 	}
 	for _, e := range mountedCertRoles {
-		p := publishedCertsFromSecret(t.mountedSecret, e)
+		p := mountedCertsFromSecret(t.mountedSecret, e)
 		// If the time of the last certificate change is unknown, assume that it is now. At worst, this delays
 		// the next stage of a CA rotation.
 		if !p.IsEmpty() && p.ChangedAt.IsZero() {
 			p.ChangedAt, t.mountedSecretNeedsUpdate = o.now, true
 		}
-		t.publishedCertsByRole[e] = p
+		t.mountedCertsByRole[e] = p
 	}
-	next := maps.Clone(t.publishedCertsByRole)
+	next := maps.Clone(t.mountedCertsByRole)
 	for _, e := range mountedCertRoles {
 		source, err := r.observeCertificateSource(ctx, o, e)
 		if err != nil {
 			return err
 		}
 		if source == nil {
-			if !o.portUsesTLS(e) && !t.publishedCertsByRole[e].IsEmpty() {
+			if !o.portUsesTLS(e) && !t.mountedCertsByRole[e].IsEmpty() {
 				// No pod uses TLS on this port anymore, so remove the port's certificate from the Secret
 				// instead of letting it expire there.
-				t.publishedCertsByRole[e], next[e], t.mountedSecretNeedsUpdate = pki.PublishedKeyPair{}, pki.PublishedKeyPair{}, true
+				t.mountedCertsByRole[e], next[e], t.mountedSecretNeedsUpdate = pki.DeployedKeyPair{}, pki.DeployedKeyPair{}, true
 			}
 			continue
 		}
-		if p, changed := pki.NextRotationStep(t.publishedCertsByRole[e], *source, r.CertificateLifetimes, o.now); changed {
+		if p, changed := pki.NextRotationStep(t.mountedCertsByRole[e], *source, r.CertificateLifetimes, o.now); changed {
 			next[e] = p
 			t.mountedSecretNeedsUpdate = true
 		}
@@ -148,25 +148,25 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 	return nil
 }
 
-func publishedCertsFromSecret(s *corev1.Secret, e resources.CertRole) pki.PublishedKeyPair {
+func mountedCertsFromSecret(s *corev1.Secret, e resources.CertRole) pki.DeployedKeyPair {
 	if s == nil {
-		return pki.PublishedKeyPair{}
+		return pki.DeployedKeyPair{}
 	}
-	p := pki.PublishedKeyPair{KeyPair: pki.KeyPair{CABundle: s.Data[e.CACertDataKey()], Cert: s.Data[e.CertDataKey()], Key: s.Data[e.PrivateKeyDataKey()]}}
-	if at, err := time.Parse(time.RFC3339, s.Annotations[annotationCertChangedPrefix+string(e)]); err == nil {
+	p := pki.DeployedKeyPair{KeyPair: pki.KeyPair{CABundle: s.Data[e.CACertDataKey()], Cert: s.Data[e.CertDataKey()], Key: s.Data[e.PrivateKeyDataKey()]}}
+	if at, err := time.Parse(time.RFC3339, s.Annotations[certUpdatedAtAnnotationPrefix+string(e)]); err == nil {
 		p.ChangedAt = at
 	}
 	return p
 }
 
-func (r *Reconciler) buildMountedTLSSecret(o *observedCluster, certs map[resources.CertRole]pki.PublishedKeyPair) *corev1.Secret {
+func (r *Reconciler) buildMountedTLSSecret(o *observedCluster, certs map[resources.CertRole]pki.DeployedKeyPair) *corev1.Secret {
 	data, annotations := map[string][]byte{}, map[string]string{}
 	for e, p := range certs {
 		if p.IsEmpty() {
 			continue
 		}
 		data[e.CACertDataKey()], data[e.CertDataKey()], data[e.PrivateKeyDataKey()] = p.CABundle, p.Cert, p.Key
-		annotations[annotationCertChangedPrefix+string(e)] = p.ChangedAt.UTC().Format(time.RFC3339)
+		annotations[certUpdatedAtAnnotationPrefix+string(e)] = p.ChangedAt.UTC().Format(time.RFC3339)
 	}
 	s := r.newResourceBuilder(o).Secret(o.tls.mountedSecretName, corev1.SecretTypeOpaque, data, secretResourceVersion(o.tls.mountedSecret))
 	s.Annotations = annotations
@@ -273,7 +273,7 @@ func keyPairToSecretData(p pki.KeyPair) map[string][]byte {
 
 // clientTLSConfig returns the TLS configuration for connecting to members, or nil without TLS.
 func (t *tlsState) clientTLSConfig(now time.Time) (*tls.Config, error) {
-	bundle := pki.MergeBundles(t.extraTrustedCAs, t.publishedCertsByRole[resources.RoleClient].CABundle)
+	bundle := pki.MergeBundles(t.extraTrustedCAs, t.mountedCertsByRole[resources.RoleClient].CABundle)
 	if len(bundle) == 0 {
 		return nil, nil
 	}
@@ -284,7 +284,7 @@ func (t *tlsState) clientTLSConfig(now time.Time) (*tls.Config, error) {
 	// Offer the admin certificate first and the ordinary client certificate second. In the TLS handshake, a
 	// member lists the CAs that it accepts and gets the first matching certificate, so a member that does not
 	// trust the admin CA yet gets the ordinary one.
-	for _, candidate := range []pki.KeyPair{t.publishedCertsByRole[resources.RoleAdmin].KeyPair, t.operatorClientCert} {
+	for _, candidate := range []pki.KeyPair{t.mountedCertsByRole[resources.RoleAdmin].KeyPair, t.operatorClientCert} {
 		if pki.ValidateKeyPair(candidate, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, now) != nil {
 			continue // skip a certificate that is missing, or is invalid and about to be replaced
 		}
@@ -301,8 +301,8 @@ func (t *tlsState) clientTLSConfig(now time.Time) (*tls.Config, error) {
 func (o *observedCluster) toPlannerTLS() plan.TLSState {
 	return plan.TLSState{
 		DesiredModes: desiredTLSModes(o.cluster), CertificateProblem: o.tls.problemMessage, CertIssuanceDeadline: o.tls.certIssuanceDeadline,
-		ClientCertReady: !o.tls.publishedCertsByRole[resources.RoleClient].IsEmpty() && (!o.needsAdminCA() || o.adminCAMounted()),
-		PeerCertReady:   !o.tls.publishedCertsByRole[resources.RolePeer].IsEmpty(),
+		ClientCertReady: !o.tls.mountedCertsByRole[resources.RoleClient].IsEmpty() && (!o.needsAdminCA() || o.adminCAMounted()),
+		PeerCertReady:   !o.tls.mountedCertsByRole[resources.RolePeer].IsEmpty(),
 	}
 }
 

@@ -48,7 +48,7 @@ func (o *observedCluster) anyPodUsesTLS() bool {
 func (t *tlsState) certPEMsByName() map[string][]byte {
 	pems := map[string][]byte{"operator": t.operatorClientCert.Cert}
 	for _, e := range clientAndPeerCertRoles {
-		pems[string(e)] = t.publishedCertsByRole[e].Cert
+		pems[string(e)] = t.mountedCertsByRole[e].Cert
 		if t.caSecret != nil {
 			pems[string(e)+"-ca"] = t.caSecret.Data[e.CACertDataKey()]
 		}
@@ -119,7 +119,7 @@ func (o *observedCluster) tlsReadyCondition() (c metav1.Condition, ok bool) {
 	expiry := expiring.NotAfter.UTC().Format(time.RFC3339)
 	switch {
 	case expiring.Name != "" && !o.now.Before(expiring.NotAfter.Time):
-		return kube.FalseCondition(reasonCertificateExpired, fmt.Sprintf("the certificate %q expired at %s%s", expiring.Name, expiry, o.tlsProblemMessageSuffix())), true
+		return kube.FalseCondition(reasonCertificateExpired, fmt.Sprintf("the certificate %q expired at %s%s", expiring.Name, expiry, o.formatTLSProblemSuffix())), true
 	case o.tls.problemMessage != "":
 		return kube.FalseCondition(plan.ReasonCertificatesMissing, o.tls.problemMessage), true
 	case o.statefulSet == nil || slices.ContainsFunc(o.tlsModesInUse(), func(m v1alpha1.TLSModes) bool { return m != desired }):
@@ -134,7 +134,7 @@ func (o *observedCluster) tlsReadyCondition() (c metav1.Condition, ok bool) {
 	return kube.TrueCondition("CertificatesHold", message), true
 }
 
-func (o *observedCluster) tlsProblemMessageSuffix() string {
+func (o *observedCluster) formatTLSProblemSuffix() string {
 	if o.tls.problemMessage == "" {
 		return ""
 	}

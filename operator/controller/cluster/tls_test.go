@@ -96,7 +96,7 @@ func TestDamagedKeysAreReplaced(t *testing.T) {
 func TestServingCertificateAllowsClientAuthOnlyIfRequired(t *testing.T) {
 	f := newTLSFixture(t)
 	asClient := func() error {
-		pair := f.settle().tls.publishedCertsByRole[resources.RoleClient].KeyPair
+		pair := f.settle().tls.mountedCertsByRole[resources.RoleClient].KeyPair
 		return pki.ValidateKeyPair(pair, []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, f.now)
 	}
 	if asClient() == nil {

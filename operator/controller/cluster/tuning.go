@@ -11,10 +11,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// countMembersMatchingTuning counts the members that report exactly the tuning settings (memory limit and
+// countMembersWithDesiredTuning counts the members that report exactly the tuning settings (memory limit and
 // RocksDB options) derived from the spec, and describes the first mismatch. It considers only pods with the
 // latest pod template, and skips members that do not report their settings.
-func (o *observedCluster) countMembersMatchingTuning() (matching int32, difference string) {
+func (o *observedCluster) countMembersWithDesiredTuning() (matching int32, difference string) {
 	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
 		s, ok := o.reportedMemberStatus(ordinal)
 		if !ok || s.EffectiveTuningJSON == "" || o.plannerState.StatefulSet == nil || o.plannerState.PodsByOrdinal[ordinal].ControllerRevision != o.plannerState.StatefulSet.UpdateRevision {

@@ -28,8 +28,8 @@ const (
 // reconcile. The feature level controls which features of newer server versions are enabled. Fields with the
 // zero value are not written to the status.
 type upgradeState struct {
-	featureLevel      uint32
-	finishedCondition metav1.Condition
+	featureLevel             uint32
+	upgradeFinishedCondition metav1.Condition
 }
 
 // finishUpgrade reads the cluster's feature level, and raises it if spec.update.finishUpgrade names the
@@ -37,7 +37,7 @@ type upgradeState struct {
 // the cluster fully matches its spec; this way, a rollback that was just requested takes precedence.
 func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d plan.Decision) upgradeState {
 	if versions := slices.Compact(o.sortedMemberVersions()); len(versions) > 1 {
-		return upgradeState{finishedCondition: kube.FalseCondition(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
+		return upgradeState{upgradeFinishedCondition: kube.FalseCondition(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
 	}
 	if d.Step.Action != plan.NoAction || o.allMembersReadyCondition().Status != metav1.ConditionTrue {
 		return upgradeState{}
@@ -50,16 +50,16 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d pl
 		// about to run another version.
 		return upgradeState{featureLevel: levels.ClusterLevel}
 	case err != nil:
-		return upgradeState{finishedCondition: kube.UnknownCondition(reasonFeatureLevelUnknown, err.Error())}
+		return upgradeState{upgradeFinishedCondition: kube.UnknownCondition(reasonFeatureLevelUnknown, err.Error())}
 	case levels.ClusterLevel >= levels.MaxSupportedLevel:
 		return upgradeFinishedState(levels.ClusterLevel)
 	}
 	version := o.newestMemberVersion()
 	switch {
 	case !specApprovesUpgrade(o.cluster.Spec.Update, version):
-		return rollbackPossibleState(levels, "to finish the upgrade, set spec.update.finishUpgrade to "+version)
-	case !steady || len(d.BlockingProblems) > 0:
-		return rollbackPossibleState(levels, "the upgrade is approved, and will be finished once the cluster is up to date and not "+
+		return unfinishedUpgradeState(levels, "to finish the upgrade, set spec.update.finishUpgrade to "+version)
+	case !steady || len(d.SpecProblems) > 0:
+		return unfinishedUpgradeState(levels, "the upgrade is approved, and will be finished once the cluster is up to date and not "+
 			"paused, reconciling or stalled")
 	}
 	level, err := o.memberClient.FinishUpgrade(ctx, o.voterEndpoints())
@@ -78,7 +78,7 @@ func specApprovesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
 	return u != nil && u.FinishUpgrade != "" && strings.TrimPrefix(u.FinishUpgrade, "v") == strings.TrimPrefix(version, "v")
 }
 
-func rollbackPossibleState(l member.FeatureLevels, advice string) upgradeState {
+func unfinishedUpgradeState(l member.FeatureLevels, advice string) upgradeState {
 	return upgradeState{l.ClusterLevel, kube.FalseCondition(reasonRollbackPossible,
 		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.ClusterLevel, l.MaxSupportedLevel, advice))}
 }
@@ -93,7 +93,7 @@ func (o *observedCluster) setUpgradeStatus(s *v1alpha1.MetaStoreClusterStatus) {
 	if o.upgrade.featureLevel != 0 {
 		s.FeatureLevel = int32(o.upgrade.featureLevel)
 	}
-	if o.upgrade.finishedCondition.Status != "" {
-		kube.SetCondition(&s.Conditions, o.cluster, o.now, v1alpha1.ConditionUpgradeFinished, o.upgrade.finishedCondition)
+	if o.upgrade.upgradeFinishedCondition.Status != "" {
+		kube.SetCondition(&s.Conditions, o.cluster, o.now, v1alpha1.ConditionUpgradeFinished, o.upgrade.upgradeFinishedCondition)
 	}
 }

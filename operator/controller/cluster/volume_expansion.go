@@ -32,10 +32,10 @@ const (
 	annotationExpansionFailed = "metastore.io/gave-up-growth"
 )
 
-// fillExpansionState finds the pods that must be restarted for their volumes to be expanded. An offline
+// fillVolumeExpansionState finds the pods that must be restarted for their volumes to be expanded. An offline
 // expansion stops a member for minutes. It is therefore allowed only if a cluster of at least three voters
 // keeps its quorum, or if the member is already down because its volume is full.
-func (o *observedCluster) fillExpansionState(timeout time.Duration) {
+func (o *observedCluster) fillVolumeExpansionState(timeout time.Duration) {
 	w := &o.plannerState
 	anyFailed := false
 	for _, pvc := range o.pvcsByOrdinal {
@@ -71,7 +71,7 @@ func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.
 	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= timeout &&
 		// Restarting the pod helps only if the resize failed because the volume was in use. The kubelet
 		// retries after other errors by itself.
-		(failed == nil || resizeRejectedAsInUse(failed))
+		(failed == nil || isVolumeInUseError(failed))
 }
 
 // needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it. The CSI driver
@@ -81,7 +81,7 @@ func needsOfflineExpansion(c *corev1.PersistentVolumeClaim, stoppedForExpansion 
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
 	return pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
 		capacityBelowRequest(c) &&
-		(stoppedForExpansion || failed != nil && resizeRejectedAsInUse(failed))
+		(stoppedForExpansion || failed != nil && isVolumeInUseError(failed))
 }
 
 func capacityBelowRequest(c *corev1.PersistentVolumeClaim) bool {
@@ -109,13 +109,13 @@ func (o *observedCluster) volumeExpansionProblem(c *corev1.PersistentVolumeClaim
 			return ""
 		case failed == nil:
 			return fmt.Sprintf("its capacity is still %s instead of %s", c.Status.Capacity.Storage(), c.Spec.Resources.Requests.Storage()) + advice
-		case resizeRejectedAsInUse(failed):
+		case isVolumeInUseError(failed):
 			return failed.Message + advice
 		}
 		return failed.Message
 	}
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
-	if failed == nil || pending != nil && resizeRejectedAsInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
+	if failed == nil || pending != nil && isVolumeInUseError(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
 		// There is no problem to report: the file system resize has not failed, or an upcoming pod restart
 		// will fix it.
 		return ""
@@ -163,7 +163,7 @@ func pvcCondition(c *corev1.PersistentVolumeClaim, t corev1.PersistentVolumeClai
 	return &c.Status.Conditions[i]
 }
 
-// resizeRejectedAsInUse reports whether the driver refused to expand a volume because it is in use.
-func resizeRejectedAsInUse(failed *corev1.PersistentVolumeClaimCondition) bool {
+// isVolumeInUseError reports whether the driver refused to expand a volume because it is in use.
+func isVolumeInUseError(failed *corev1.PersistentVolumeClaimCondition) bool {
 	return strings.Contains(failed.Message, codes.FailedPrecondition.String())
 }

@@ -122,7 +122,7 @@ func TestOfflineExpansionRestarts(t *testing.T) {
 		o := &observedCluster{pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{0: pvc}}
 		o.plannerState.Spec.Replicas, o.plannerState.PodsByOrdinal, o.plannerState.VolumesByOrdinal = 3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
 		c.change(o)
-		o.fillExpansionState(time.Minute)
+		o.fillVolumeExpansionState(time.Minute)
 		if got := o.plannerState.PodsByOrdinal[0].PendingRestartReason; got != c.want {
 			t.Errorf("%s: %q instead of %q", c.what, got, c.want)
 		}

@@ -58,7 +58,7 @@ func (f *backupFixture) addPod(ordinal int) {
 }
 
 func (f *backupFixture) limits() backup.Timeouts {
-	return backup.Timeouts{MissingInputTimeout: 3 * time.Second, ArtifactDeletionTimeout: waitTimeout, DeadlineGracePeriod: time.Second}
+	return backup.Timeouts{MissingObjectTimeout: 3 * time.Second, ArtifactDeletionTimeout: waitTimeout, DeadlineGracePeriod: time.Second}
 }
 
 func (f *backupFixture) reconcilers(c client.Client, live client.Reader) (*controller.BackupReconciler, *controller.ScheduleReconciler) {

@@ -156,7 +156,7 @@ var _ = Describe("A competing writer", func() {
 				_ = kube.Patch(ctx, o, client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"app.kubernetes.io/part-of":"mine"}}}`)), client.FieldOwner("fighter"))
 			}
 		}()
-		f.awaitStalled(plan.ReasonObjectKeepsReverting, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
+		f.awaitStalled(plan.ReasonObjectUpdateConflict, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
 		f.scale(3)
 		Eventually(func() int32 { return f.cluster().Status.ReadyReplicas }).WithTimeout(waitTimeout).Should(BeEquivalentTo(3))
 		close(stop)

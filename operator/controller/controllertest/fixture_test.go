@@ -225,7 +225,7 @@ func (f *fixture) reconciler(c client.Client, live client.Reader, access member.
 		RequeueIntervals: controller.RequeueIntervals{
 			// Watch events trigger most reconciles. Shorter requeue intervals would only add reconciles that
 			// have nothing to do.
-			AfterStep: 50 * time.Millisecond, WhileWaiting: 400 * time.Millisecond, WhileIdle: time.Second,
+			DelayAfterChange: 50 * time.Millisecond, WaitingPollInterval: 400 * time.Millisecond, IdlePollInterval: time.Second,
 			InitialErrorBackoff: 20 * time.Millisecond, MaxErrorBackoff: 200 * time.Millisecond,
 		},
 	}

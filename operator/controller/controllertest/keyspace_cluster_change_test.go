@@ -25,7 +25,7 @@ var _ = Describe("A keyspace whose cluster changes", func() {
 			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef = v1alpha1.ClientCertificatesRequired, userSecretSource.SecretRef
 		})
 		f.startKeyspaceController(func(r *controller.KeyspaceReconciler) {
-			r.RequeueIntervals.WhileWaiting, r.RequeueIntervals.WhileIdle = time.Hour, time.Hour
+			r.RequeueIntervals.WaitingPollInterval, r.RequeueIntervals.IdlePollInterval = time.Hour, time.Hour
 		})
 		f.createKeyspace("blue")
 		f.awaitKeyspace("blue")

@@ -39,7 +39,7 @@ var _ = Describe("A cluster", func() {
 		f.ctx = ctx
 		f.fake.SetErrorHook(func(call string) error {
 			if call == "add" {
-				return member.ErrNotReadyForChange // as a real member does for some seconds after another has joined
+				return member.ErrTemporarilyRejected // as a real member does for some seconds after another has joined
 			}
 			return nil
 		})

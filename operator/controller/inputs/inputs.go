@@ -22,9 +22,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// BackupPodQuery is a request to look up what a backup Job or a change archiver needs to run: the destination
+// BackupPodInputsRequest is a request to look up what a backup Job or a change archiver needs to run: the destination
 // PVC, the Secrets and the member endpoints.
-type BackupPodQuery struct {
+type BackupPodInputsRequest struct {
 	// CachedReader reads from the cache, and APIReader directly from the API server.
 	CachedReader, APIReader client.Reader
 	// Owner is the MetaStoreBackup or MetaStoreBackupSchedule that contains Spec.
@@ -42,8 +42,8 @@ type BackupPodQuery struct {
 
 // BackupPodInputs holds the PVC, Secrets and member endpoints that a backup Job or a change archiver needs.
 type BackupPodInputs struct {
-	// StartBlocker is the first reason found why the backup Job or archiver cannot run now, or nil if it can.
-	StartBlocker *backup.Blocker
+	// WaitReason is the first reason found why the backup Job or archiver cannot run now, or nil if it can.
+	WaitReason *backup.WaitReason
 	// MemberConnection holds the endpoints and credentials with which the pod connects to the members. It may
 	// be incomplete if the pod cannot start yet.
 	MemberConnection resources.MemberConnection
@@ -60,21 +60,21 @@ type BackupPodInputs struct {
 	// at startup, so a new hash is used to restart it.
 	SecretsHash string
 	// AgeRecipientsHash is a hash of the age recipients, the public keys for which backups are encrypted. It
-	// is set whenever their Secret exists, even if StartBlocker is set.
+	// is set whenever their Secret exists, even if WaitReason is set.
 	AgeRecipientsHash string
 }
 
 // ResolveInputs looks up the destination PVC, the referenced Secrets, and the members' endpoints and
 // credentials.
-func (s BackupPodQuery) ResolveInputs(ctx context.Context) (BackupPodInputs, error) {
-	f := &inputResolver{BackupPodQuery: s}
+func (s BackupPodInputsRequest) ResolveInputs(ctx context.Context) (BackupPodInputs, error) {
+	f := &inputResolver{BackupPodInputsRequest: s}
 	err := f.resolveAllInputs(ctx)
 	return f.BackupPodInputs, err
 }
 
 // ResolveDestinationPVC looks up only the PVC that stores the backup.
-func (s BackupPodQuery) ResolveDestinationPVC(ctx context.Context) (BackupPodInputs, error) {
-	f := &inputResolver{BackupPodQuery: s}
+func (s BackupPodInputsRequest) ResolveDestinationPVC(ctx context.Context) (BackupPodInputs, error) {
+	f := &inputResolver{BackupPodInputsRequest: s}
 	err := f.resolveDestinationPVC(ctx)
 	return f.BackupPodInputs, err
 }
@@ -82,19 +82,19 @@ func (s BackupPodQuery) ResolveDestinationPVC(ctx context.Context) (BackupPodInp
 // inputResolver looks up the PVC, Secrets and member endpoints for one backup Job or change archiver, and
 // collects the results.
 type inputResolver struct {
-	BackupPodQuery
+	BackupPodInputsRequest
 	BackupPodInputs
 }
 
 func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 	keyspace := f.Spec.KeyspaceRef
 	if f.Cluster == nil && keyspace == nil {
-		f.recordBlocker(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.SpecFieldPath)
+		f.recordCannotStartReason(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.SpecFieldPath)
 	}
 	if err := f.resolveDestinationPVC(ctx); err != nil {
 		return err
 	}
-	if err := f.resolveSecrets(ctx); err != nil || f.StartBlocker != nil {
+	if err := f.resolveSecrets(ctx); err != nil || f.WaitReason != nil {
 		return err
 	}
 	if keyspace != nil {
@@ -105,17 +105,17 @@ func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 		if c != nil {
 			why = c.Message
 		}
-		f.recordBlocker(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
+		f.recordCannotStartReason(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
 		return nil
 	}
 	return f.resolveMemberEndpoints(ctx)
 }
 
-// recordBlocker records why the backup Job or archiver cannot run, unless a reason is already recorded.
+// recordCannotStartReason records why the backup Job or archiver cannot run, unless a reason is already recorded.
 // needsUser is true if only the user can fix the cause.
-func (f *inputResolver) recordBlocker(needsUser bool, reason, format string, args ...any) {
-	if f.StartBlocker == nil {
-		f.StartBlocker = &backup.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
+func (f *inputResolver) recordCannotStartReason(needsUser bool, reason, format string, args ...any) {
+	if f.WaitReason == nil {
+		f.WaitReason = &backup.WaitReason{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
 	}
 }
 
@@ -129,15 +129,15 @@ func (f *inputResolver) resolveDestinationPVC(ctx context.Context) (err error) {
 	case err != nil:
 		return err
 	case pvc != nil && pvc.DeletionTimestamp != nil:
-		f.recordBlocker(true, "ClaimDeleting", "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
+		f.recordCannotStartReason(true, "ClaimDeleting", "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil && pvc.Status.Phase == corev1.ClaimLost:
-		f.recordBlocker(true, "ClaimLost", "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
+		f.recordCannotStartReason(true, "ClaimLost", "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil:
 	case d.Create != nil && f.Owner.GetDeletionTimestamp() == nil:
 		f.PVCNeedsCreation = true
 	default:
 		f.PVCDeleted = true
-		f.recordBlocker(true, "ClaimMissing", "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
+		f.recordCannotStartReason(true, "ClaimMissing", "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
 			"%s.destination.pvc, or set that field's create option", d.ClaimName, f.SpecFieldPath)
 	}
 	return nil
@@ -180,7 +180,7 @@ func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 			return err
 		}
 		if s == nil {
-			f.recordBlocker(true, "SecretMissing", "%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
+			f.recordCannotStartReason(true, "SecretMissing", "%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
 			continue
 		}
 		f.hashSecretVersion(s)
@@ -189,7 +189,7 @@ func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 				f.AgeRecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
 			}
 			if len(s.Data[key]) == 0 {
-				f.recordBlocker(true, "SecretInvalid", "Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
+				f.recordCannotStartReason(true, "SecretInvalid", "Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
 			}
 		}
 	}
@@ -205,11 +205,11 @@ func (f *inputResolver) getSecret(ctx context.Context, name string) (*corev1.Sec
 // hashSecretVersion mixes a Secret's resource version into SecretsHash. The content is not hashed, because
 // anyone who can read pods sees the hash and could guess a password from it.
 func (f *inputResolver) hashSecretVersion(s *corev1.Secret) {
-	f.mixIntoSecretsHash([]byte(s.ResourceVersion))
+	f.addToSecretsHash([]byte(s.ResourceVersion))
 }
 
-// mixIntoSecretsHash adds content to the hash that triggers a pod restart when a Secret changes. The content
+// addToSecretsHash adds content to the hash that triggers a pod restart when a Secret changes. The content
 // must not be confidential, because anyone who can read pods sees the hash.
-func (f *inputResolver) mixIntoSecretsHash(content []byte) {
+func (f *inputResolver) addToSecretsHash(content []byte) {
 	f.SecretsHash = fmt.Sprintf("%.8x", sha256.Sum256(append([]byte(f.SecretsHash), content...)))
 }

@@ -94,7 +94,7 @@ func find(t *testing.T, changes []func(*fixture)) BackupPodInputs {
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(append(s.objects, s.pod)...).Build()
 	owner := &v1alpha1.MetaStoreBackup{ObjectMeta: named("a"), Spec: s.spec}
-	found, err := BackupPodQuery{CachedReader: c, APIReader: c, Owner: owner, Spec: &owner.Spec, SpecFieldPath: "spec", Cluster: s.cluster}.ResolveInputs(t.Context())
+	found, err := BackupPodInputsRequest{CachedReader: c, APIReader: c, Owner: owner, Spec: &owner.Spec, SpecFieldPath: "spec", Cluster: s.cluster}.ResolveInputs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestFindReportsMissingInputs(t *testing.T) {
 		{"an unavailable keyspace", with(forKeyspace, unreadyKeyspace("ClusterUnavailable")), false, "KeyspaceNotReady", "it says so"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := find(t, c.changes).StartBlocker
+			got := find(t, c.changes).WaitReason
 			if got == nil || got.NeedsUserAction != c.input || got.Reason != c.reason || !strings.Contains(got.Message, c.message) {
 				t.Errorf("got %+v, want %s (input: %t) with %q", got, c.reason, c.input, c.message)
 			}
@@ -155,8 +155,8 @@ func TestFindMembers(t *testing.T) {
 		{"a full keyspace is readable", with(forKeyspace, unreadyKeyspace("Full")), resources.MemberConnection{Endpoints: []string{"value"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := find(t, c.changes); got.StartBlocker != nil || !reflect.DeepEqual(got.MemberConnection, c.want) {
-				t.Errorf("got %+v and %+v, want %+v", got.MemberConnection, got.StartBlocker, c.want)
+			if got := find(t, c.changes); got.WaitReason != nil || !reflect.DeepEqual(got.MemberConnection, c.want) {
+				t.Errorf("got %+v and %+v, want %+v", got.MemberConnection, got.WaitReason, c.want)
 			}
 		})
 	}

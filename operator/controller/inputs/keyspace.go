@@ -22,12 +22,12 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 		return err
 	}
 	if k == nil {
-		f.recordBlocker(true, "KeyspaceMissing", "MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.SpecFieldPath)
+		f.recordCannotStartReason(true, "KeyspaceMissing", "MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.SpecFieldPath)
 		return nil
 	}
 	f.Keyspace = k
 	if why := keyspaceUnreadableReason(k); why != "" {
-		f.recordBlocker(false, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: %s", name, why)
+		f.recordCannotStartReason(false, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: %s", name, why)
 		return nil
 	}
 	s, err := f.getSecret(ctx, k.Status.SecretName)
@@ -38,24 +38,24 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 	// or invalid Secret.
 	deleting := k.DeletionTimestamp != nil
 	if s != nil && !kube.IsKeyspaceSecret(s, k) {
-		f.recordBlocker(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
+		f.recordCannotStartReason(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
 		return nil
 	}
 	if s == nil || len(s.Data[resources.KeyspaceSecretEndpointKey]) == 0 {
-		f.recordBlocker(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
+		f.recordCannotStartReason(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
 		return nil
 	}
 	f.MemberConnection = resources.MemberConnection{Endpoints: []string{string(s.Data[resources.KeyspaceSecretEndpointKey])}}
 	if len(s.Data[corev1.TLSCertKey]) > 0 {
 		f.MemberConnection.CASecretName, f.MemberConnection.CACertDataKey, f.MemberConnection.ClientCertSecretName = s.Name, resources.KeyspaceSecretCABundleKey, s.Name
-		f.mixIntoSecretsHash(s.Data[resources.KeyspaceSecretCABundleKey])
+		f.addToSecretsHash(s.Data[resources.KeyspaceSecretCABundleKey])
 	}
 	return nil
 }
 
-// readableKeyspaceReasons are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow a
+// notReadyReasonsAllowingBackup are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow a
 // backup: the keyspace is over its quota, or is waiting to be backed up before its deletion.
-var readableKeyspaceReasons = []string{"Full", "LastBackup", "LastBackupFailed"}
+var notReadyReasonsAllowingBackup = []string{"Full", "LastBackup", "LastBackupFailed"}
 
 // keyspaceUnreadableReason returns why clients cannot read a keyspace, or "" if they can.
 func keyspaceUnreadableReason(k *v1alpha1.MetaStoreKeyspace) string {
@@ -63,7 +63,7 @@ func keyspaceUnreadableReason(k *v1alpha1.MetaStoreKeyspace) string {
 	switch {
 	case ready == nil || k.Status.SecretName == "":
 		return "it has not become ready yet"
-	case ready.Status == metav1.ConditionTrue, slices.Contains(readableKeyspaceReasons, ready.Reason):
+	case ready.Status == metav1.ConditionTrue, slices.Contains(notReadyReasonsAllowingBackup, ready.Reason):
 		return ""
 	}
 	return ready.Message

@@ -34,10 +34,10 @@ func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 		f.MemberConnection.UseAdminCert = f.MemberConnection.UseAdminCert || p.Annotations[resources.AnnotationAdminCA] != ""
 	}
 	if f.ForArchiver && len(members) > 0 {
-		members = stableMemberOrdinals(c)
+		members = archiverEndpointOrdinals(c)
 	}
 	if len(members) == 0 {
-		f.recordBlocker(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
+		f.recordCannotStartReason(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
 		return nil
 	}
 	slices.Sort(members)
@@ -49,11 +49,11 @@ func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 	return f.resolveCredentials(ctx, secure)
 }
 
-// stableMemberOrdinals returns the pod ordinals of the members that the change archiver connects to. It picks
+// archiverEndpointOrdinals returns the pod ordinals of the members that the change archiver connects to. It picks
 // the lowest ordinals, whether or not their pods are running: enough to overlap every quorum, and at least
 // three if the cluster has that many. Changing the list restarts the archiver, so it stays the same when
 // members restart or the cluster scales between three and five members.
-func stableMemberOrdinals(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
+func archiverEndpointOrdinals(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	replicas := int(c.Spec.Replicas)
 	for ordinal := range replicas {
 		if len(ordinals) < max(3, replicas/2+1) && !memberHasCorruptAlarm(c, resources.PodName(c.Name, ordinal)) {
@@ -83,9 +83,9 @@ func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) err
 			return err
 		}
 		if m.CASecretName = name; ca == nil || len(ca.Data[resources.RoleClient.CACertDataKey()]) == 0 {
-			f.recordBlocker(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
+			f.recordCannotStartReason(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
 		} else {
-			f.mixIntoSecretsHash(ca.Data[resources.RoleClient.CACertDataKey()])
+			f.addToSecretsHash(ca.Data[resources.RoleClient.CACertDataKey()])
 		}
 		clientCert, name, err := kube.GetClusterSecret(ctx, f.APIReader, c, resources.ClientSecretName(c.Name))
 		if err != nil {
@@ -101,7 +101,7 @@ func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) err
 			return err
 		}
 		if password == nil || len(password.Data[corev1.BasicAuthPasswordKey]) == 0 {
-			f.recordBlocker(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
+			f.recordCannotStartReason(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
 		} else {
 			f.hashSecretVersion(password)
 		}

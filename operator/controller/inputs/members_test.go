@@ -47,7 +47,7 @@ func TestBackupsPresentTheAdminCertificate(t *testing.T) {
 		"all know it":         {[]corev1.Pod{pod("x-0", knows), pod("x-1", knows)}, true},
 	} {
 		api := podsOnly{pods: c.pods}
-		f := &inputResolver{BackupPodQuery: BackupPodQuery{CachedReader: api, APIReader: api, Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}}}
+		f := &inputResolver{BackupPodInputsRequest: BackupPodInputsRequest{CachedReader: api, APIReader: api, Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}}}
 		if err := f.resolveMemberEndpoints(t.Context()); err != nil || f.MemberConnection.UseAdminCert != c.want {
 			t.Errorf("%s: the Job shows it: %t, %v", name, f.MemberConnection.UseAdminCert, err)
 		}
@@ -57,12 +57,12 @@ func TestBackupsPresentTheAdminCertificate(t *testing.T) {
 func TestStableMembersIntersectEveryQuorum(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}
 	for replicas, want := range map[int32][]int{1: {0}, 3: {0, 1, 2}, 5: {0, 1, 2}, 7: {0, 1, 2, 3}} {
-		if c.Spec.Replicas = replicas; !slices.Equal(stableMemberOrdinals(c), want) {
-			t.Errorf("of %d members: got %v, want %v", replicas, stableMemberOrdinals(c), want)
+		if c.Spec.Replicas = replicas; !slices.Equal(archiverEndpointOrdinals(c), want) {
+			t.Errorf("of %d members: got %v, want %v", replicas, archiverEndpointOrdinals(c), want)
 		}
 	}
 	c.Spec.Replicas, c.Status.Alarms = 5, []v1alpha1.AlarmStatus{{Type: v1alpha1.AlarmCorrupt, Member: "x-1"}}
-	if got := stableMemberOrdinals(c); !slices.Equal(got, []int{0, 2, 3}) {
+	if got := archiverEndpointOrdinals(c); !slices.Equal(got, []int{0, 2, 3}) {
 		t.Errorf("with a corrupt member: got %v", got)
 	}
 }

@@ -29,7 +29,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedKeyspa
 		return nil
 	}
 	if err := r.executeAction(ctx, o, d.Action); err != nil {
-		if !kube.IsStaleObservation(err) {
+		if !kube.IsStaleReadError(err) {
 			r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
@@ -49,7 +49,7 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a k
 	case keyspace.AddFinalizer, keyspace.RemoveFinalizer:
 		return kube.SetFinalizer(ctx, r.Client, o.keyspaceObject, v1alpha1.FinalizerKeyspace, a == keyspace.AddFinalizer)
 	case keyspace.RemoveSecretFinalizer:
-		return kube.SetFinalizer(ctx, r.Client, o.secret, v1alpha1.FinalizerKeyspace, false)
+		return kube.SetFinalizer(ctx, r.Client, o.credentialsSecret, v1alpha1.FinalizerKeyspace, false)
 	case keyspace.SkipBootstrapRestore:
 		annotations := map[string]any{}
 		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspaceObject)
@@ -71,7 +71,7 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a k
 	case keyspace.CreateFinalBackup:
 		return r.createFinalBackup(ctx, o)
 	case keyspace.DeleteKeyspace:
-		if err := r.checkCacheFresh(ctx, o.keyspaceObject); err != nil {
+		if err := r.checkCachedKeyspaceIsCurrent(ctx, o.keyspaceObject); err != nil {
 			return err
 		}
 		return m.keyspaceClient.DeleteKeyspace(ctx, m.Endpoints, w.Name)
@@ -79,9 +79,9 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a k
 	return fmt.Errorf("unknown action: %q", a)
 }
 
-// checkCacheFresh returns kube.ErrStaleObservation if the cached MetaStoreKeyspace is out of date. It guards
+// checkCachedKeyspaceIsCurrent returns kube.ErrStaleObservation if the cached MetaStoreKeyspace is out of date. It guards
 // destructive actions: for example, the user may have just set deletionPolicy to Retain.
-func (r *Reconciler) checkCacheFresh(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
+func (r *Reconciler) checkCachedKeyspaceIsCurrent(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
 	latest, err := kube.GetOrNil(ctx, r.APIReader, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
 	if err == nil && (latest == nil || latest.UID != k.UID || latest.Generation != k.Generation) {
 		return kube.ErrStaleObservation
@@ -97,16 +97,16 @@ func hasFinalizer(k *v1alpha1.MetaStoreKeyspace) bool {
 // optimistic locking. Server-side apply is not used, because it would take over a Secret that someone else
 // has created in the meantime.
 func (r *Reconciler) writeSecret(ctx context.Context, o *observedKeyspace) error {
-	if o.secret != nil {
-		adopt := !metav1.IsControlledBy(o.secret, o.keyspaceObject)
+	if o.credentialsSecret != nil {
+		adopt := !metav1.IsControlledBy(o.credentialsSecret, o.keyspaceObject)
 		// Before adopting the Secret or updating a terminating one, make sure that the cached
 		// MetaStoreKeyspace is current. The cache may not show yet that it is being deleted.
-		if adopt || o.secret.DeletionTimestamp != nil {
-			if err := r.checkCacheFresh(ctx, o.keyspaceObject); err != nil {
+		if adopt || o.credentialsSecret.DeletionTimestamp != nil {
+			if err := r.checkCachedKeyspaceIsCurrent(ctx, o.keyspaceObject); err != nil {
 				return err
 			}
 		}
-		updated := o.secret.DeepCopy()
+		updated := o.credentialsSecret.DeepCopy()
 		updated.Data = o.desiredCredentials.MergeIntoSecretData(updated.Data)
 		if adopt {
 			updated.OwnerReferences = append(updated.OwnerReferences, controllerOwnerRef(o.keyspaceObject))
@@ -116,7 +116,7 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observedKeyspace) error
 		} else {
 			controllerutil.RemoveFinalizer(updated, v1alpha1.FinalizerKeyspace)
 		}
-		patch := client.MergeFromWithOptions(o.secret, client.MergeFromWithOptimisticLock{})
+		patch := client.MergeFromWithOptions(o.credentialsSecret, client.MergeFromWithOptimisticLock{})
 		return r.Client.Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager))
 	}
 	err := r.Client.Create(ctx, newSecret(o), client.FieldOwner(resources.FieldManager))

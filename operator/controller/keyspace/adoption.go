@@ -13,9 +13,9 @@ import (
 // Tools such as Velero restore a Secret with its labels and finalizers, but without its owner. The
 // MetaStoreKeyspace adopts such a Secret, so that the certificates of its clients stay valid.
 
-// isSecretOfPreviousObject reports whether s belonged to a deleted MetaStoreKeyspace with the same namespace
+// isSecretOfDeletedKeyspace reports whether s belonged to a deleted MetaStoreKeyspace with the same namespace
 // and name as this one. It checks the owner reference, or the labels if the Secret has no owner.
-func (o *observedKeyspace) isSecretOfPreviousObject(s *corev1.Secret) bool {
+func (o *observedKeyspace) isSecretOfDeletedKeyspace(s *corev1.Secret) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.keyspaceObject.Name && owner.UID != o.keyspaceObject.UID
 	}
@@ -34,17 +34,17 @@ func (o *observedKeyspace) keyspaceTrustsSecretCA(s *corev1.Secret) bool {
 // checkSecretOwnership reports whether the existing credentials Secret belongs to this MetaStoreKeyspace or
 // can be adopted by it. If not, it records the reason in the planner's input.
 func (o *observedKeyspace) checkSecretOwnership() bool {
-	s, w := o.secret, &o.plannerState
+	s, w := o.credentialsSecret, &o.plannerState
 	switch {
 	case metav1.IsControlledBy(s, o.keyspaceObject):
 		return true
-	case !o.isSecretOfPreviousObject(s):
+	case !o.isSecretOfDeletedKeyspace(s):
 		w.SecretNameConflict = true
 	// The Secret is terminating or its owner was deleted, so wait for the garbage collector to remove the
 	// Secret.
 	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil:
 		w.OrphanedSecretHasFinalizer = secretHasFinalizer(s)
-		o.recordClusterRejection(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
+		o.recordCannotServeReason(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
 	case o.keyspaceTrustsSecretCA(s):
 		return true
 	default:

@@ -29,17 +29,17 @@ func (r *Reconciler) observeBootstrapRestore(ctx context.Context, o *observedKey
 		return err
 	}
 	o.plannerState.SecretName = resources.BootstrapSecretName(k)
-	o.plannerState.PendingRestoreBlocker = bootstrapRestoreBlocker(k, name, restore)
-	o.plannerState.BootstrapRestoreRunning = restore != nil && !o.plannerState.PendingRestoreBlocker.NeedsUserAction &&
+	o.plannerState.RestorePendingReason = explainPendingBootstrapRestore(k, name, restore)
+	o.plannerState.BootstrapRestoreRunning = restore != nil && !o.plannerState.RestorePendingReason.NeedsUserAction &&
 		slices.ContainsFunc(restore.Status.Steps, func(s v1alpha1.RestoreStep) bool { return s.Name == v1alpha1.RestoreStepLoad })
 	return nil
 }
 
-// bootstrapRestoreBlocker describes why the keyspace is still waiting for its initial restore
+// explainPendingBootstrapRestore describes why the keyspace is still waiting for its initial restore
 // (spec.bootstrap). restore is nil if the MetaStoreRestore does not exist.
-func bootstrapRestoreBlocker(k *v1alpha1.MetaStoreKeyspace, name string, restore *v1alpha1.MetaStoreRestore) *keyspace.Blocker {
-	wait := func(needsUser bool, format string, args ...any) *keyspace.Blocker {
-		return &keyspace.Blocker{
+func explainPendingBootstrapRestore(k *v1alpha1.MetaStoreKeyspace, name string, restore *v1alpha1.MetaStoreRestore) *keyspace.WaitReason {
+	wait := func(needsUser bool, format string, args ...any) *keyspace.WaitReason {
+		return &keyspace.WaitReason{
 			Reason: v1alpha1.ReasonAwaitingRestore, NeedsUserAction: needsUser,
 			Message: fmt.Sprintf("Clients can use the keyspace once MetaStoreRestore %s completes: ", name) + fmt.Sprintf(format, args...),
 		}

@@ -36,7 +36,7 @@ func TestBootstrapProgress(t *testing.T) {
 		{"complete before the keyspace was made", ended(v1alpha1.ConditionComplete, -time.Hour), true, "the restore ran for a previous keyspace; delete and recreate it"},
 	} {
 		k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "k", CreationTimestamp: made}}
-		if h := bootstrapRestoreBlocker(k, "r", c.found); h.NeedsUserAction != c.needsUser || !strings.Contains(h.Message, c.want) {
+		if h := explainPendingBootstrapRestore(k, "r", c.found); h.NeedsUserAction != c.needsUser || !strings.Contains(h.Message, c.want) {
 			t.Errorf("%s: %+v, want %q", c.name, h, c.want)
 		}
 	}

@@ -55,7 +55,7 @@ func (r *Reconciler) connectToCluster(ctx context.Context, c *v1alpha1.MetaStore
 	if err != nil {
 		return cachedConnection{}, err
 	}
-	next := cachedConnection{MemberConnection: found, keyspaceClient: r.NewKeyspaceClient(found.Credentials), clusterUID: c.UID, lookupStartedAt: now, expiresAt: r.Now().Add(r.RequeueIntervals.WhileWaiting)}
+	next := cachedConnection{MemberConnection: found, keyspaceClient: r.NewKeyspaceClient(found.Credentials), clusterUID: c.UID, lookupStartedAt: now, expiresAt: r.Now().Add(r.RequeueIntervals.WaitingPollInterval)}
 	r.connectionCache.put(c, next)
 	return next, nil
 }
@@ -106,6 +106,6 @@ func (s *connectionCache) invalidate(cluster types.NamespacedName, now time.Time
 // markClusterUnreachable caches the error of a cluster whose members did not respond, so that its other
 // keyspaces do not each wait for a timeout.
 func (r *Reconciler) markClusterUnreachable(c *v1alpha1.MetaStoreCluster, conn cachedConnection, err error) {
-	conn.unreachableErr, conn.expiresAt = err, r.Now().Add(r.RequeueIntervals.WhileWaiting)
+	conn.unreachableErr, conn.expiresAt = err, r.Now().Add(r.RequeueIntervals.WaitingPollInterval)
 	r.connectionCache.put(c, conn)
 }

@@ -18,7 +18,7 @@ import (
 func TestClusterChangeInvalidatesConnection(t *testing.T) {
 	now, lookups, during := time.Unix(1000, 0), 0, func() {}
 	r := &Reconciler{
-		RequeueIntervals: kube.RequeueIntervals{WhileWaiting: time.Minute}, Now: func() time.Time { return now },
+		RequeueIntervals: kube.RequeueIntervals{WaitingPollInterval: time.Minute}, Now: func() time.Time { return now },
 		NewKeyspaceClient: func(member.Credentials) member.KeyspaceAdmin { return nil },
 		ResolveMemberConnection: func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
 			lookups++

@@ -24,19 +24,19 @@ import (
 // write in the meantime. These constants limit the number of attempts, and set the delay between the later
 // ones.
 const (
-	maxFinalBackups          = 12
-	maxImmediateFinalBackups = 3
-	finalBackupRetryDelay    = 10 * time.Minute
+	maxFinalBackupAttempts             = 12
+	maxFinalBackupAttemptsWithoutDelay = 3
+	finalBackupRetryDelay              = 10 * time.Minute
 )
 
 const (
 	// backupPurposeDeletion is the value of v1alpha1.LabelPurpose on a backup that is taken before a keyspace
 	// is deleted.
 	backupPurposeDeletion = "deletion"
-	// annotationUsersRevision is an annotation on the backup taken before a keyspace is deleted. It holds the
+	// annotationAuthRevision is an annotation on the backup taken before a keyspace is deleted. It holds the
 	// keyspace's auth revision just before the backup, so that the operator can detect later changes to users
 	// or roles.
-	annotationUsersRevision = "metastore.io/users-revision"
+	annotationAuthRevision = "metastore.io/users-revision"
 )
 
 func wantsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
@@ -69,20 +69,20 @@ func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace
 	}
 	name := fmt.Sprintf("%s-final-%d", w.Name, o.keyspaceObject.DeletionTimestamp.Unix())
 	newest, err := r.findFinalBackup(ctx, o, list.Items, name)
-	for n := 2; err == nil && n <= maxFinalBackups; n++ {
+	for n := 2; err == nil && n <= maxFinalBackupAttempts; n++ {
 		var next *keyspace.FinalBackup
 		if next, err = r.findFinalBackup(ctx, o, list.Items, fmt.Sprintf("%s-%d", name, n)); err != nil {
 			break
 		}
-		due := newest.KeyspaceChangedSince && (n <= maxImmediateFinalBackups || !o.now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
+		due := newest.KeyspaceChangedSinceBackup && (n <= maxFinalBackupAttemptsWithoutDelay || !o.now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
 		if next.State != keyspace.BackupMissing || due {
-			newest, next.IsLastAttempt = next, n == maxFinalBackups
+			newest, next.IsLastAttempt = next, n == maxFinalBackupAttempts
 		}
 	}
 	if err != nil {
 		return err
 	}
-	if w.FinalBackup = newest; newest.State != keyspace.BackupComplete || newest.KeyspaceChangedSince {
+	if w.FinalBackup = newest; newest.State != keyspace.BackupComplete || newest.KeyspaceChangedSinceBackup {
 		w.NamespaceDeleting, err = kube.IsNamespaceDeleting(ctx, r.Client, o.keyspaceObject)
 	}
 	return err
@@ -108,7 +108,7 @@ func (r *Reconciler) findFinalBackup(ctx context.Context, o *observedKeyspace, a
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionFailed):
 		out.State = keyspace.BackupFailed
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete):
-		lost, err := kube.ExplainLostBackupArtifact(ctx, r.APIReader, b)
+		lost, err := kube.ExplainMissingBackupData(ctx, r.APIReader, b)
 		if err != nil {
 			return nil, err
 		}
@@ -118,7 +118,7 @@ func (r *Reconciler) findFinalBackup(ctx context.Context, o *observedKeyspace, a
 		}
 		out.State = keyspace.BackupComplete
 		m := b.Status.Manifest
-		out.KeyspaceChangedSince = m == nil || m.Revision < o.plannerState.ObservedKeyspace.Revision || b.Annotations[annotationUsersRevision] != o.usersRevision()
+		out.KeyspaceChangedSinceBackup = m == nil || m.Revision < o.plannerState.ObservedKeyspace.Revision || b.Annotations[annotationAuthRevision] != o.authRevision()
 		if at := b.Status.CompletedAt; at != nil {
 			out.CompletedAt = at.Time
 		}
@@ -126,7 +126,7 @@ func (r *Reconciler) findFinalBackup(ctx context.Context, o *observedKeyspace, a
 	return out, nil
 }
 
-func (o *observedKeyspace) usersRevision() string {
+func (o *observedKeyspace) authRevision() string {
 	return strconv.FormatUint(o.plannerState.ObservedKeyspace.AuthRevision, 10)
 }
 
@@ -136,7 +136,7 @@ func (r *Reconciler) createFinalBackup(ctx context.Context, o *observedKeyspace)
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.keyspaceObject.Namespace, Name: o.plannerState.FinalBackup.Name,
-			Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}, Annotations: map[string]string{annotationUsersRevision: o.usersRevision()},
+			Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}, Annotations: map[string]string{annotationAuthRevision: o.authRevision()},
 		},
 		Spec: v1alpha1.MetaStoreBackupSpec{KeyspaceRef: &v1alpha1.KeyspaceRef{Name: o.keyspaceObject.Name}, BackupSettings: *o.keyspaceObject.Spec.DeletionBackup.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))

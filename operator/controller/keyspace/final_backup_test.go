@@ -38,7 +38,7 @@ func deletedWithBackup(present member.Keyspace) *observedKeyspace {
 	deleted := metav1.NewTime(time.Unix(1000, 0))
 	o := &observedKeyspace{now: deleted.Time, keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted}}}
 	o.keyspaceObject.Spec.DeletionPolicy, o.keyspaceObject.Spec.DeletionBackup = v1alpha1.KeyspaceBackup, &v1alpha1.BackupSettings{}
-	o.plannerState = keyspace.State{Name: "a", SecretName: "blue-keyspace", PreviouslyCreated: true, Deleting: true, HasFinalizer: true, DeleteDataWithObject: true, ObservedKeyspace: &present}
+	o.plannerState = keyspace.State{Name: "a", SecretName: "blue-keyspace", PreviouslyCreated: true, Deleting: true, HasFinalizer: true, DeleteDataOnDeletion: true, ObservedKeyspace: &present}
 	return o
 }
 
@@ -81,7 +81,7 @@ func TestNoBackupWithoutTheSecret(t *testing.T) {
 // Clients may keep writing forever, but the number of final backups is limited.
 func TestFinalBackupRetryLimit(t *testing.T) {
 	r := withObjects(t, newSecret(deletedWithBackup(member.Keyspace{})))
-	for n := 1; n <= maxFinalBackups; n++ {
+	for n := 1; n <= maxFinalBackupAttempts; n++ {
 		made := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "a-final-1000", Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}}}
 		if n > 1 {
 			made.Name += fmt.Sprint("-", n)
@@ -97,10 +97,10 @@ func TestFinalBackupRetryLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := keyspace.Next(o.plannerState)
-		if n < maxFinalBackups && d.Action != keyspace.CreateFinalBackup {
+		if n < maxFinalBackupAttempts && d.Action != keyspace.CreateFinalBackup {
 			t.Errorf("after %d backups, there is no other one: %+v", n, d)
 		}
-		if n == maxFinalBackups && !strings.Contains(d.Message, "no further backup will be taken") {
+		if n == maxFinalBackupAttempts && !strings.Contains(d.Message, "no further backup will be taken") {
 			t.Errorf("after the last backup: %+v", d)
 		}
 	}

@@ -10,15 +10,15 @@ import (
 	"metastore.io/metastore/operator/plan/keyspace"
 )
 
-// observeLimits computes the keyspace's desired quota, rate limit and other limits from its spec and the
+// computeKeyspaceLimits computes the keyspace's desired quota, rate limit and other limits from its spec and the
 // cluster's maximums. They are computed independently of the credentials Secret, so that a tenant cannot
 // evade them by tampering with that Secret.
-func observeLimits(_ context.Context, o *observedKeyspace) error {
+func computeKeyspaceLimits(_ context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
-	if w.ClusterUnreachableBlocker != nil || w.ClusterRejectionBlocker != nil || w.Deleting {
+	if w.ClusterUnreachableReason != nil || w.ClusterRejectionReason != nil || w.Deleting {
 		return nil
 	}
-	requested, err := requestedSettings(&o.keyspaceObject.Spec)
+	requested, err := keyspaceSettingsFromSpec(&o.keyspaceObject.Spec)
 	if err != nil {
 		return err
 	}
@@ -35,8 +35,8 @@ func observeLimits(_ context.Context, o *observedKeyspace) error {
 	return nil
 }
 
-// requestedSettings returns the settings in the spec. Omitted ones are 0, which selects the server's default.
-func requestedSettings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSettings, err error) {
+// keyspaceSettingsFromSpec returns the settings in the spec. Omitted ones are 0, which selects the server's default.
+func keyspaceSettingsFromSpec(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSettings, err error) {
 	if s.Quota != nil {
 		out.QuotaBytes = s.Quota.Value()
 	}

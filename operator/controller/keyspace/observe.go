@@ -30,8 +30,8 @@ type observedKeyspace struct {
 	cluster *v1alpha1.MetaStoreCluster
 	// clusterConn is the connection to the cluster's members. It is empty if the cluster is unavailable.
 	clusterConn cachedConnection
-	// secret is the Secret with the keyspace's client credentials, or nil if it does not exist.
-	secret *corev1.Secret
+	// credentialsSecret is the Secret with the keyspace's client credentials, or nil if it does not exist.
+	credentialsSecret *corev1.Secret
 	// desiredCredentials holds the endpoint and the certificates that the keyspace's Secret should contain.
 	desiredCredentials keyspace.Credentials
 	plannerState       keyspace.State
@@ -41,10 +41,10 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 	o := &observedKeyspace{now: r.Now(), keyspaceObject: k}
 	o.plannerState = keyspace.State{
 		Name: resources.KeyspaceName(k.Namespace, k.Name), SecretName: resources.KeyspaceSecretName(k),
-		DeleteDataWithObject: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsFinalBackup(k), HasFinalizer: hasFinalizer(k), Deleting: k.DeletionTimestamp != nil,
+		DeleteDataOnDeletion: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsFinalBackup(k), HasFinalizer: hasFinalizer(k), Deleting: k.DeletionTimestamp != nil,
 		PreviouslyCreated: k.Status.Keyspace != "", FinalBackupRequired: wantsFinalBackup(k) && k.Status.Keyspace != "" && cluster.IsKeyspaceBootstrapped(k),
 	}
-	for _, observer := range []func(context.Context, *observedKeyspace) error{r.observeBootstrapRestore, r.observeCluster, r.observeClusterAcceptance, r.observeKeyspace, observeLimits, r.observeSecret, r.observeSecretFinalizer, r.observeFinalBackup} {
+	for _, observer := range []func(context.Context, *observedKeyspace) error{r.observeBootstrapRestore, r.observeCluster, r.checkClusterAllowsKeyspace, r.observeKeyspace, computeKeyspaceLimits, r.observeSecret, r.observeSecretFinalizer, r.observeFinalBackup} {
 		if err := observer(ctx, o); err != nil {
 			return nil, err
 		}
@@ -52,18 +52,18 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 	return o, nil
 }
 
-// recordClusterRejection records why the cluster does not serve this MetaStoreKeyspace, unless a reason is
+// recordCannotServeReason records why the cluster does not serve this MetaStoreKeyspace, unless a reason is
 // already recorded. needsUser is true if only the user can fix the cause.
-func (o *observedKeyspace) recordClusterRejection(needsUser bool, reason, format string, args ...any) {
-	if o.plannerState.ClusterRejectionBlocker == nil {
-		o.plannerState.ClusterRejectionBlocker = &keyspace.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
+func (o *observedKeyspace) recordCannotServeReason(needsUser bool, reason, format string, args ...any) {
+	if o.plannerState.ClusterRejectionReason == nil {
+		o.plannerState.ClusterRejectionReason = &keyspace.WaitReason{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
 	}
 }
 
 // recordClusterUnreachable records why the members cannot be queried, unless a reason is already recorded.
 func (o *observedKeyspace) recordClusterUnreachable(reason, format string, args ...any) {
-	if o.plannerState.ClusterUnreachableBlocker == nil {
-		o.plannerState.ClusterUnreachableBlocker = &keyspace.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...)}
+	if o.plannerState.ClusterUnreachableReason == nil {
+		o.plannerState.ClusterUnreachableReason = &keyspace.WaitReason{Reason: reason, Message: fmt.Sprintf(format, args...)}
 	}
 }
 
@@ -71,7 +71,7 @@ func (o *observedKeyspace) recordClusterUnreachable(reason, format string, args 
 func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) error {
 	key := cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	if r.WatchNamespace != "" && key.Namespace != r.WatchNamespace {
-		o.recordClusterRejection(true, "ClusterNotWatched", "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.WatchNamespace, key)
+		o.recordCannotServeReason(true, "ClusterNotWatched", "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.WatchNamespace, key)
 		o.recordClusterUnreachable("ClusterNotWatched", "The operator does not manage MetaStoreCluster %s", key)
 		return nil
 	}
@@ -89,7 +89,7 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	}
 	if o.cluster == nil {
 		o.plannerState.ClusterGone = true
-		o.recordClusterRejection(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
+		o.recordCannotServeReason(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
 		o.recordClusterUnreachable("ClusterMissing", "MetaStoreCluster %s does not exist", key)
 		return nil
 	}
@@ -117,23 +117,23 @@ func isClusterRestoring(c *v1alpha1.MetaStoreCluster) bool {
 	return c.Status.Operation != nil && c.Status.Operation.Type == v1alpha1.OperationRestore
 }
 
-// observeClusterAcceptance determines whether the cluster has keyspaces enabled and allows this
+// checkClusterAllowsKeyspace determines whether the cluster has keyspaces enabled and allows this
 // MetaStoreKeyspace's namespace. The check is skipped when an already created keyspace is being deleted, so
 // that its data can always be removed.
-func (r *Reconciler) observeClusterAcceptance(ctx context.Context, o *observedKeyspace) error {
+func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observedKeyspace) error {
 	c, key := o.cluster, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	if c == nil || o.plannerState.Deleting && o.plannerState.PreviouslyCreated {
 		return nil
 	}
 	if c.Spec.Keyspaces == nil {
-		o.recordClusterRejection(true, "KeyspacesDisabled", "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
+		o.recordCannotServeReason(true, "KeyspacesDisabled", "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
 		return nil
 	}
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: o.keyspaceObject.Namespace}}
 	if resources.SelectsNamespacesByLabel(c) {
 		err := r.APIReader.Get(ctx, client.ObjectKey{Name: o.keyspaceObject.Namespace}, namespace)
 		if apierrors.IsForbidden(err) {
-			o.recordClusterRejection(true, "NamespaceUnreadable", "The operator is not permitted to read the labels of namespace %s, which "+
+			o.recordCannotServeReason(true, "NamespaceUnreadable", "The operator is not permitted to read the labels of namespace %s, which "+
 				"MetaStoreCluster %s uses to select allowed namespaces: %v", o.keyspaceObject.Namespace, key, err)
 			return nil
 		}
@@ -142,34 +142,34 @@ func (r *Reconciler) observeClusterAcceptance(ctx context.Context, o *observedKe
 		}
 	}
 	if !resources.AllowsNamespace(c, namespace) {
-		o.recordClusterRejection(true, "NamespaceNotAllowed", "MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces", key, namespace.Name)
+		o.recordCannotServeReason(true, "NamespaceNotAllowed", "MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces", key, namespace.Name)
 		return nil
 	}
-	o.plannerState.DNSRoutingBlocker = o.dnsRoutingBlocker()
+	o.plannerState.DNSNotReadyReason = o.checkDNSRouting()
 	return nil
 }
 
-// dnsRoutingBlocker returns the reason why the keyspace's DNS name may not resolve to its cluster, or nil if
+// checkDNSRouting returns the reason why the keyspace's DNS name may not resolve to its cluster, or nil if
 // there is none. For an existing keyspace, it ignores the first minute of KeyspacesReady=False on the
 // cluster, because that condition is briefly False whenever a keyspace is added.
-func (o *observedKeyspace) dnsRoutingBlocker() *keyspace.Blocker {
+func (o *observedKeyspace) checkDNSRouting() *keyspace.WaitReason {
 	c, key := o.cluster, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	switch {
 	case ready == nil || !o.plannerState.PreviouslyCreated && ready.ObservedGeneration != c.Generation:
-		return &keyspace.Blocker{Reason: "ClusterNotReady", Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
+		return &keyspace.WaitReason{Reason: "ClusterNotReady", Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
 			"be configured with the keyspace domains", key)}
 	case ready.Status == metav1.ConditionTrue, o.plannerState.PreviouslyCreated && o.now.Before(ready.LastTransitionTime.Add(time.Minute)):
 		return nil
 	}
-	return &keyspace.Blocker{Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s cannot route clients to its keyspaces: %s", key, ready.Message)}
+	return &keyspace.WaitReason{Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s cannot route clients to its keyspaces: %s", key, ready.Message)}
 }
 
 // observeKeyspace queries the members for the keyspace's current state.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
-	w.NeverServedByCluster = w.ClusterRejectionBlocker != nil && !w.PreviouslyCreated
-	if w.ClusterUnreachableBlocker != nil || w.NeverServedByCluster || w.ClusterRejectionBlocker != nil && !w.Deleting || w.Deleting && !w.HasFinalizer {
+	w.NeverServedByCluster = w.ClusterRejectionReason != nil && !w.PreviouslyCreated
+	if w.ClusterUnreachableReason != nil || w.NeverServedByCluster || w.ClusterRejectionReason != nil && !w.Deleting || w.Deleting && !w.HasFinalizer {
 		return nil
 	}
 	key := cluster.ClusterKeyForKeyspace(o.keyspaceObject)
@@ -178,7 +178,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", key, err)
 	}
 	if o.membersLackCertificates() {
-		o.recordClusterRejection(false, "MembersChanging", "Waiting for all members of MetaStoreCluster %s to have certificates", key)
+		o.recordCannotServeReason(false, "MembersChanging", "Waiting for all members of MetaStoreCluster %s to have certificates", key)
 	}
 	if err := o.clusterConn.unreachableErr; err != nil {
 		o.recordClusterUnreachable("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
@@ -193,7 +193,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 	case errors.Is(err, member.ErrKeyspaceNotFound):
 	case errors.Is(err, member.ErrKeyspacesUnsupported):
 		o.plannerState.ClusterGone = true
-		o.recordClusterRejection(true, "VersionTooOld", "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
+		o.recordCannotServeReason(true, "VersionTooOld", "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
 	default:
 		r.markClusterUnreachable(o.cluster, o.clusterConn, err)
 		o.recordClusterUnreachable("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
@@ -215,18 +215,18 @@ func (o *observedKeyspace) membersLackCertificates() bool {
 // observeSecret compares the Secret that holds the keyspace's client credentials with its desired content.
 func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (err error) {
 	w := &o.plannerState
-	if w.ClusterUnreachableBlocker != nil || w.ClusterRejectionBlocker != nil || w.Deleting {
+	if w.ClusterUnreachableReason != nil || w.ClusterRejectionReason != nil || w.Deleting {
 		return nil
 	}
-	if o.secret, err = kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, w.SecretName, &corev1.Secret{}); err != nil {
+	if o.credentialsSecret, err = kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, w.SecretName, &corev1.Secret{}); err != nil {
 		return err
 	}
 	var data map[string][]byte
-	if o.secret != nil {
+	if o.credentialsSecret != nil {
 		if !o.checkSecretOwnership() {
 			return nil
 		}
-		data = o.secret.Data
+		data = o.credentialsSecret.Data
 	}
 	var trusted []byte
 	if w.ObservedKeyspace != nil {
@@ -237,9 +237,9 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (er
 	if o.desiredCredentials, err = keyspace.ReadCredentials(data).RenewIfNeeded(w.Name, endpoint, o.clusterConn.CABundle, trusted, r.CertificateLifetimes, o.now); err != nil {
 		return err
 	}
-	w.SecretNeedsWrite = o.secret == nil || !metav1.IsControlledBy(o.secret, o.keyspaceObject) || !o.desiredCredentials.MatchSecretData(data)
+	w.SecretNeedsWrite = o.credentialsSecret == nil || !metav1.IsControlledBy(o.credentialsSecret, o.keyspaceObject) || !o.desiredCredentials.MatchSecretData(data)
 	if w.SecretNeedsWrite && r.secretWriteLimiter.limitReached(o.keyspaceObject.UID, o.now) {
-		o.recordClusterRejection(true, "SecretContested", "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
+		o.recordCannotServeReason(true, "SecretContested", "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
 	}
 	if o.requiresClientCert() {
 		w.DesiredSettings.ClientCA, w.CABundleTooLarge = o.desiredCredentials.ClientCABundle(trusted)

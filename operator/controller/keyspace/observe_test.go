@@ -50,9 +50,9 @@ func TestBusyClustersAreNotQueried(t *testing.T) {
 		if err := r.observeCluster(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		silent := o.plannerState.ClusterUnreachableBlocker
+		silent := o.plannerState.ClusterUnreachableReason
 		if silent == nil {
-			silent = &keyspace.Blocker{}
+			silent = &keyspace.WaitReason{}
 		}
 		if silent.Reason != want || o.plannerState.ClusterGone != (want == "ClusterMissing") {
 			t.Errorf("%q: got %+v, gone %t", want, silent, o.plannerState.ClusterGone)

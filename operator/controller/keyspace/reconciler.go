@@ -89,8 +89,8 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorekeyspace").
 		WatchesRawSource(r.optionalCache.EventSource(&v1alpha1.MetaStoreKeyspace{}, self, predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToAllKeyspaces), builder.WithPredicates(clusterUpdatePredicate(updateAffectsAllKeyspaces))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToUnreadyKeyspaces), builder.WithPredicates(clusterUpdatePredicate(updateMayUnblockKeyspaces))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToAllKeyspaces), builder.WithPredicates(clusterUpdatePredicate(clusterChangeAffectsAllKeyspaces))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToUnreadyKeyspaces), builder.WithPredicates(clusterUpdatePredicate(clusterChangeMayUnblockKeyspaces))).
 		// Only the metadata of Secrets is cached, never their content.
 		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapCertSecretToKeyspaces), builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
 		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestForOwner(mgr.GetScheme(), mgr.GetRESTMapper(), &v1alpha1.MetaStoreKeyspace{}, handler.OnlyControllerOwner())).
@@ -108,17 +108,17 @@ func clusterUpdatePredicate(match func(before, after *v1alpha1.MetaStoreCluster)
 	}}
 }
 
-// updateAffectsAllKeyspaces reports whether an update of a MetaStoreCluster requires reconciling every
+// clusterChangeAffectsAllKeyspaces reports whether an update of a MetaStoreCluster requires reconciling every
 // keyspace in it.
-func updateAffectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
+func clusterChangeAffectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
 	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID || isClusterRestoring(before) != isClusterRestoring(after) ||
 		conditionChanged(before, after, v1alpha1.ConditionAvailable) || conditionChanged(before, after, v1alpha1.ConditionTLSReady)
 }
 
-// updateMayUnblockKeyspaces reports whether an update of a MetaStoreCluster may let its unready keyspaces
+// clusterChangeMayUnblockKeyspaces reports whether an update of a MetaStoreCluster may let its unready keyspaces
 // become ready. Such updates are frequent while many keyspaces are being created, so they do not requeue the
 // ready ones.
-func updateMayUnblockKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
+func clusterChangeMayUnblockKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
 	return conditionChanged(before, after, v1alpha1.ConditionKeyspacesReady) || conditionChanged(before, after, v1alpha1.ConditionUpToDate)
 }
 
@@ -185,7 +185,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		deleteMetrics(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	kube.WarnOfInvalidValues(r.EventRecorder, k)
+	kube.EmitInvalidSpecValueWarning(r.EventRecorder, k)
 	o, err := r.observe(ctx, k)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
@@ -200,13 +200,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
-	case kube.IsStaleObservation(actErr), actErr == nil && d.Action != keyspace.NoAction:
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
+	case kube.IsStaleReadError(actErr), actErr == nil && d.Action != keyspace.NoAction:
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	// Requeue a ready keyspace with low priority, so that keyspaces with pending work are reconciled first.
 	case d.KeyspaceReady:
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileIdle, Priority: ptr.To(handler.LowPriority)}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.IdlePollInterval, Priority: ptr.To(handler.LowPriority)}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
+	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 }

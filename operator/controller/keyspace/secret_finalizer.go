@@ -21,7 +21,7 @@ import (
 // operator then recreates.
 func (o *observedKeyspace) secretNeedsFinalizer() bool {
 	return wantsFinalBackup(o.keyspaceObject) && o.plannerState.SecretName == resources.KeyspaceSecretName(o.keyspaceObject) &&
-		(o.secret == nil || o.secret.DeletionTimestamp == nil)
+		(o.credentialsSecret == nil || o.credentialsSecret.DeletionTimestamp == nil)
 }
 
 func secretHasFinalizer(s *corev1.Secret) bool {
@@ -33,17 +33,17 @@ func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observedKeys
 	w := &o.plannerState
 	// The MetaStoreKeyspace's finalizer is about to be removed. Remove the finalizer of its Secret before
 	// that, because nothing would remove it afterwards.
-	if w.HasFinalizer && (w.Deleting || !w.DeleteDataWithObject) {
+	if w.HasFinalizer && (w.Deleting || !w.DeleteDataOnDeletion) {
 		s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, resources.KeyspaceSecretName(o.keyspaceObject), &corev1.Secret{})
 		if err != nil || s == nil || !secretHasFinalizer(s) {
 			return err
 		}
 		if owner := metav1.GetControllerOf(s); owner == nil || owner.UID == o.keyspaceObject.UID {
-			o.secret, w.SecretHasFinalizer = s, true
+			o.credentialsSecret, w.SecretFinalizerNeedsRemoval = s, true
 		}
 		return nil
 	}
-	if o.secret != nil && !w.SecretNameConflict && w.ClusterRejectionBlocker == nil && secretHasFinalizer(o.secret) != o.secretNeedsFinalizer() {
+	if o.credentialsSecret != nil && !w.SecretNameConflict && w.ClusterRejectionReason == nil && secretHasFinalizer(o.credentialsSecret) != o.secretNeedsFinalizer() {
 		w.SecretNeedsWrite = true
 	}
 	return nil

@@ -24,12 +24,12 @@ func (r *Reconciler) observeSoftDeletedKeyspace(ctx context.Context, o *observed
 		return nil
 	}
 	if w.PreviouslyCreated {
-		o.recordClusterRejection(true, "KeyspaceDeleted", recoverable+"delete this object and create it again", w.Name)
+		o.recordCannotServeReason(true, "KeyspaceDeleted", recoverable+"delete this object and create it again", w.Name)
 		return nil
 	}
 	s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, w.SecretName, &corev1.Secret{})
-	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && o.isSecretOfPreviousObject(s) {
-		o.recordClusterRejection(true, "KeyspaceDeleted", recoverable+"delete Secret %[2]s", w.Name, s.Name)
+	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && o.isSecretOfDeletedKeyspace(s) {
+		o.recordCannotServeReason(true, "KeyspaceDeleted", recoverable+"delete Secret %[2]s", w.Name, s.Name)
 	}
 	return err
 }

@@ -24,7 +24,7 @@ import (
 
 // updateStatus computes the status, and writes it if it has changed.
 func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d keyspace.Decision, actErr error) error {
-	if kube.IsStaleObservation(actErr) {
+	if kube.IsStaleReadError(actErr) {
 		return nil // the observation was stale, so leave the status to the next reconcile
 	}
 	updated := o.keyspaceObject.DeepCopy()
@@ -33,12 +33,12 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	exists := o.plannerState.ObservedKeyspace != nil && d.Action != keyspace.DeleteKeyspace || d.Action == keyspace.CreateKeyspace && actErr == nil
 	// Setting status.keyspace declares that this object owns the keyspace's data. Leave it unset while the
 	// keyspace may contain data from before its initial restore (spec.bootstrap).
-	if exists && !o.plannerState.HasUnexpectedData() && !o.plannerState.ContentsUnknown() {
+	if exists && !o.plannerState.HasUnexpectedData() && !o.plannerState.IsEmptinessUnknown() {
 		s.Keyspace = o.plannerState.Name
 		s.SecretName = o.secretNameForStatus()
 	}
 	if p := o.plannerState.ObservedKeyspace; p != nil && o.desiredCredentials.Endpoint != "" {
-		if o.plannerState.PendingRestoreBlocker == nil {
+		if o.plannerState.RestorePendingReason == nil {
 			s.Endpoints = o.clientURLs()
 		}
 		s.SizeBytes, s.QuotaBytes = sizeBytesForStatus(s.SizeBytes, p), max(0, p.QuotaBytes)
@@ -46,7 +46,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	o.setConditions(s, d, actErr)
 	setMetrics(updated, o.cluster)
 	changed := !equality.Semantic.DeepEqual(o.keyspaceObject.Status, *s)
-	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision != s.Revision && (changed || !o.now.Before(lastStatusUpdateTime(o.keyspaceObject).Add(revisionUpdateInterval))) {
+	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision != s.Revision && (changed || !o.now.Before(lastStatusUpdateTime(o.keyspaceObject).Add(minStatusRevisionUpdateInterval))) {
 		s.Revision, changed = p.Revision, true
 	}
 	if !changed {
@@ -55,7 +55,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	if err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.keyspaceObject), client.FieldOwner(resources.FieldManager)); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision > 1 && !o.plannerState.PreviouslyCreated && s.Keyspace != "" && o.plannerState.PendingRestoreBlocker == nil {
+	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision > 1 && !o.plannerState.PreviouslyCreated && s.Keyspace != "" && o.plannerState.RestorePendingReason == nil {
 		r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, "DataFound", "Continue",
 			"Adopted the existing keyspace %s and its data; if the data is not yours, delete this object with deletionPolicy Delete and recreate it", o.plannerState.Name)
 	}
@@ -74,16 +74,16 @@ func (o *observedKeyspace) secretNameForStatus() string {
 	// the field, because it also shows that the initial restore has completed.
 	case w.SecretNameConflict && o.keyspaceObject.Spec.Bootstrap == nil:
 		return ""
-	case w.SecretNameConflict, w.PendingRestoreBlocker != nil, w.Deleting && !cluster.IsKeyspaceBootstrapped(o.keyspaceObject):
+	case w.SecretNameConflict, w.RestorePendingReason != nil, w.Deleting && !cluster.IsKeyspaceBootstrapped(o.keyspaceObject):
 		return o.keyspaceObject.Status.SecretName
 	}
 	return o.plannerState.SecretName
 }
 
-// revisionUpdateInterval is the minimum time between status updates that change only status.revision. It is
+// minStatusRevisionUpdateInterval is the minimum time between status updates that change only status.revision. It is
 // slightly shorter than the periodic reconcile interval, so that each periodic reconcile can update the
 // revision.
-const revisionUpdateInterval = 5*time.Minute - 10*time.Second
+const minStatusRevisionUpdateInterval = 5*time.Minute - 10*time.Second
 
 // lastStatusUpdateTime returns when the operator last changed the status, according to managedFields.
 func lastStatusUpdateTime(k *v1alpha1.MetaStoreKeyspace) time.Time {

@@ -24,10 +24,10 @@ import (
 // server has defaulted.
 const annotationAppliedHash = "metastore.io/applied-hash"
 
-// WithAppliedHash adds the hash of an object to its annotations, as ApplyBackoff.NeedsApply and
+// WithContentHashAnnotation adds the hash of an object to its annotations, as ApplyBackoff.NeedsApply and
 // ServerSideApply require. The hash excludes a StatefulSet's replicas, which change with every scaling step,
 // and its volume claim templates, which are immutable.
-func WithAppliedHash[T client.Object](o T) T {
+func WithContentHashAnnotation[T client.Object](o T) T {
 	hashed := o.DeepCopyObject()
 	if set, ok := hashed.(*appsv1.StatefulSet); ok {
 		set.Spec.Replicas, set.Spec.VolumeClaimTemplates = nil, nil
@@ -60,13 +60,13 @@ func differsFromLive(desired, live client.Object) bool {
 	return live.GetAnnotations()[annotationAppliedHash] != desired.GetAnnotations()[annotationAppliedHash] || FirstUnownedFieldPath(desired, live) != ""
 }
 
-// WasApplied reports whether the operator has applied an object with server-side apply.
-func WasApplied(live client.Object) bool { return operatorOwnedFields(live) != nil }
+// WasAppliedByOperator reports whether the operator has applied an object with server-side apply.
+func WasAppliedByOperator(live client.Object) bool { return operatorOwnedFields(live) != nil }
 
 // isNilObject reports whether o is nil or holds a nil pointer.
 func isNilObject(o client.Object) bool { return o == nil || reflect.ValueOf(o).IsNil() }
 
-// ServerSideApply applies an object, which must have been prepared with WithAppliedHash. If resourceVersion
+// ServerSideApply applies an object, which must have been prepared with WithContentHashAnnotation. If resourceVersion
 // is set, the API server rejects the request if the object has changed since it was observed.
 func ServerSideApply(ctx context.Context, c client.Client, live client.Reader, o client.Object, resourceVersion string) error {
 	body, err := serverSideApplyBody(o, resourceVersion)

@@ -101,5 +101,5 @@ func describeApplyConflict(name string, desired, live client.Object) string {
 	}
 	field := FirstUnownedFieldPath(desired, live)
 	return fmt.Sprintf("%s keeps reverting %s of %s; stop that, or set the value that you want in the cluster's spec",
-		cmp.Or(lastOtherFieldManager(live), "something"), cmp.Or(field, "metadata.annotations"), name)
+		cmp.Or(latestNonOperatorFieldManager(live), "something"), cmp.Or(field, "metadata.annotations"), name)
 }

@@ -17,13 +17,13 @@ import (
 // a patch that removes the whole map, would delete the annotations of users.
 func StripUnusedMetadata(in any) (any, error) {
 	if o, ok := in.(metav1.Object); ok {
-		o.SetAnnotations(annotationsToCache(o))
-		o.SetManagedFields(managedFieldsToCache(o))
+		o.SetAnnotations(filterAnnotationsForCache(o))
+		o.SetManagedFields(trimManagedFieldsForCache(o))
 	}
 	return in, nil
 }
 
-func annotationsToCache(o metav1.Object) map[string]string {
+func filterAnnotationsForCache(o metav1.Object) map[string]string {
 	if _, ok := o.(*corev1.PersistentVolumeClaim); ok {
 		// Keep all annotations of a PVC, because the operator merges its Argo CD sync options with those that
 		// the user has set.
@@ -41,10 +41,10 @@ func annotationsToCache(o metav1.Object) map[string]string {
 	return kept
 }
 
-// managedFieldsToCache returns the managedFields to keep in the informer cache. The entry of the operator's
+// trimManagedFieldsForCache returns the managedFields to keep in the informer cache. The entry of the operator's
 // server-side apply is kept whole, because it reveals changes by other clients. The other entries keep their
 // manager and time, but lose their field sets.
-func managedFieldsToCache(o metav1.Object) []metav1.ManagedFieldsEntry {
+func trimManagedFieldsForCache(o metav1.Object) []metav1.ManagedFieldsEntry {
 	switch o.(type) {
 	case *v1alpha1.MetaStoreBackup, *v1alpha1.MetaStoreBackupSchedule, *corev1.Pod, *corev1.Namespace, *metav1.PartialObjectMetadata:
 		return nil // there may be thousands of objects of these kinds, and the operator never reads their managedFields

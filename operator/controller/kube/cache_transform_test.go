@@ -45,8 +45,8 @@ func TestStripMetadata(t *testing.T) {
 		if len(entries) != c.entries || len(withFields) != c.fieldSets {
 			t.Errorf("%T keeps %v, want %d entries with %d field sets", o, entries, c.entries, c.fieldSets)
 		}
-		if c.entries > 0 && (!WasApplied(o) || lastOtherFieldManager(o) != "kubectl") {
-			t.Errorf("%T: applied %v, last writer %q", o, WasApplied(o), lastOtherFieldManager(o))
+		if c.entries > 0 && (!WasAppliedByOperator(o) || latestNonOperatorFieldManager(o) != "kubectl") {
+			t.Errorf("%T: applied %v, last writer %q", o, WasAppliedByOperator(o), latestNonOperatorFieldManager(o))
 		}
 	}
 }

@@ -32,14 +32,14 @@ const (
 
 // RequeueIntervals configures how soon an object is reconciled again if no watch event arrives.
 type RequeueIntervals struct {
-	// AfterStep is the delay before the next reconcile after one that changed something. It lets the informer
+	// DelayAfterChange is the delay before the next reconcile after one that changed something. It lets the informer
 	// caches catch up with the change.
-	AfterStep time.Duration
-	// WhileWaiting is the requeue interval for an object that is waiting for progress, such as a Job
+	DelayAfterChange time.Duration
+	// WaitingPollInterval is the requeue interval for an object that is waiting for progress, such as a Job
 	// finishing or a pod becoming ready.
-	WhileWaiting time.Duration
-	// WhileIdle is the requeue interval for an object that is not waiting for any progress.
-	WhileIdle time.Duration
+	WaitingPollInterval time.Duration
+	// IdlePollInterval is the requeue interval for an object that is not waiting for any progress.
+	IdlePollInterval time.Duration
 	// InitialErrorBackoff and MaxErrorBackoff bound the exponential backoff after errors.
 	InitialErrorBackoff, MaxErrorBackoff time.Duration
 }
@@ -56,9 +56,9 @@ func (p RequeueIntervals) ControllerOptions(concurrency int) controller.Options 
 // abandoned.
 var ErrStaleObservation = errors.New("the object has changed since it was observed")
 
-// IsStaleObservation reports whether an action failed only because an object has changed since it was
+// IsStaleReadError reports whether an action failed only because an object has changed since it was
 // observed. The next reconcile sees the change, so such a failure is not reported to the user.
-func IsStaleObservation(err error) bool {
+func IsStaleReadError(err error) bool {
 	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrStaleObservation))
 }
 

@@ -24,7 +24,7 @@ func desiredStatefulSet(image string) *appsv1.StatefulSet {
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x", UID: "u"},
 		Spec:       v1alpha1.MetaStoreClusterSpec{Replicas: 3, Engine: v1alpha1.EngineMemory},
 	}
-	return WithAppliedHash(resources.NewBuilder(cluster, image, v1alpha1.EffectiveTuning{}).StatefulSet(1))
+	return WithContentHashAnnotation(resources.NewBuilder(cluster, image, v1alpha1.EffectiveTuning{}).StatefulSet(1))
 }
 
 // appliedThenChanged returns a StatefulSet that the operator has applied and another client has then changed,

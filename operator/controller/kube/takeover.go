@@ -52,7 +52,7 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	}
 	body, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"resourceVersion": live.GetResourceVersion(),
-		"managedFields":   managedFieldsAfterTakeover(live),
+		"managedFields":   managedFieldsWithOperatorOwningSpec(live),
 		// Remove the annotation with the hash of the last applied object, so that the next reconcile applies
 		// the object again.
 		"annotations": map[string]any{annotationAppliedHash: nil},
@@ -68,9 +68,9 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	return fmt.Errorf("%w: %w", ErrStaleObservation, applyErr)
 }
 
-// managedFieldsAfterTakeover returns a version of the object's managedFields in which the operator owns every
+// managedFieldsWithOperatorOwningSpec returns a version of the object's managedFields in which the operator owns every
 // field of the spec.
-func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
+func managedFieldsWithOperatorOwningSpec(live *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
 	var others []metav1.ManagedFieldsEntry
 	var specs []managedFieldSet
 	own := managedFieldSet{}
@@ -91,17 +91,17 @@ func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.Manage
 			others = append(others, entry)
 		}
 	}
-	own["f:spec"] = fieldSetOfValue(live.Object["spec"], specs)
+	own["f:spec"] = buildManagedFieldSet(live.Object["spec"], specs)
 	return append(others, metav1.ManagedFieldsEntry{
 		Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationApply, APIVersion: live.GetAPIVersion(),
 		FieldsType: "FieldsV1", FieldsV1: metav1.NewFieldsV1(mustMarshalJSON(own)),
 	})
 }
 
-// fieldSetOfValue lists all fields of value in the managedFields format, including defaulted fields that no
+// buildManagedFieldSet lists all fields of value in the managedFields format, including defaulted fields that no
 // manager owns. owners holds the field sets of the current managers, and is used to tell atomic lists from
 // lists that are merged per item.
-func fieldSetOfValue(value any, owners []managedFieldSet) map[string]any {
+func buildManagedFieldSet(value any, owners []managedFieldSet) map[string]any {
 	out := map[string]any{}
 	if !slices.ContainsFunc(owners, func(s managedFieldSet) bool { return !s.isAtomic() }) {
 		return out
@@ -109,13 +109,13 @@ func fieldSetOfValue(value any, owners []managedFieldSet) map[string]any {
 	switch v := value.(type) {
 	case map[string]any:
 		for name, field := range v {
-			out["f:"+name] = fieldSetOfValue(field, childFieldSets(owners, "f:"+name))
+			out["f:"+name] = buildManagedFieldSet(field, childFieldSets(owners, "f:"+name))
 		}
 	case []any:
 		for _, item := range v {
 			for _, owner := range owners {
 				if element := owner.pathElementForListItem(item); element != "" {
-					fields := fieldSetOfValue(item, childFieldSets(owners, element))
+					fields := buildManagedFieldSet(item, childFieldSets(owners, element))
 					fields["."] = map[string]any{}
 					out[element] = fields
 				}
@@ -135,9 +135,9 @@ func childFieldSets(sets []managedFieldSet, element string) []managedFieldSet {
 	return out
 }
 
-// lastOtherFieldManager returns the field manager, other than the operator, that most recently wrote to an
+// latestNonOperatorFieldManager returns the field manager, other than the operator, that most recently wrote to an
 // object.
-func lastOtherFieldManager(live client.Object) string {
+func latestNonOperatorFieldManager(live client.Object) string {
 	name, at := "", metav1.Time{}
 	for _, entry := range live.GetManagedFields() {
 		if entry.Manager != resources.FieldManager && entry.Subresource == "" && entry.Time != nil && !entry.Time.Before(&at) {

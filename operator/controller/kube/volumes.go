@@ -29,10 +29,10 @@ func GetBoundVolume(ctx context.Context, live client.Reader, pvc *corev1.Persist
 	return pv, nil
 }
 
-// ExplainLostBackupArtifact returns a message if the data of a complete backup is lost because its
+// ExplainMissingBackupData returns a message if the data of a complete backup is lost because its
 // destination PVC was deleted, and otherwise "". A PVC that was created after the backup started counts as
 // deleted. So does a Terminating PVC, which remains only until the backup's Job is gone.
-func ExplainLostBackupArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStoreBackup) (string, error) {
+func ExplainMissingBackupData(ctx context.Context, live client.Reader, b *v1alpha1.MetaStoreBackup) (string, error) {
 	to := b.Spec.Destination.PVC
 	if to == nil {
 		return "", nil

@@ -34,7 +34,7 @@ func TestBackupIsLostWithItsPVC(t *testing.T) {
 				Namespace: "apps", Name: "backups", CreationTimestamp: *c.made, DeletionTimestamp: c.end, Finalizers: []string{"kubernetes.io/pvc-protection"},
 			}})
 		}
-		if why, err := ExplainLostBackupArtifact(t.Context(), server.Build(), b); err != nil || (why != "") != c.lost {
+		if why, err := ExplainMissingBackupData(t.Context(), server.Build(), b); err != nil || (why != "") != c.lost {
 			t.Errorf("%s: got %q, %v", name, why, err)
 		}
 	}

@@ -30,7 +30,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedRestor
 		return nil
 	}
 	if err := r.executeAction(ctx, o, d); err != nil {
-		if !kube.IsStaleObservation(err) && !apierrors.IsAlreadyExists(err) {
+		if !kube.IsStaleReadError(err) && !apierrors.IsAlreadyExists(err) {
 			r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
@@ -53,17 +53,17 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedRestore, d re
 	case restore.CreatePVC:
 		return r.createFirstMemberPVC(ctx, o, d)
 	case restore.WriteProgressMarker:
-		return r.writeProgressMarker(ctx, o, d)
-	case restore.MarkMemberServed:
-		return r.markMemberServed(ctx, o)
+		return r.writeProgressAnnotation(ctx, o, d)
+	case restore.MarkMemberServedClients:
+		return r.recordRestoredMemberHasServed(ctx, o)
 	case restore.RemoveProgressMarker:
-		return r.removeProgressMarker(ctx, o)
+		return r.removeProgressAnnotation(ctx, o)
 	case restore.DeletePVC:
 		return kube.DeleteIfUIDMatches(ctx, r.Client, o.firstMemberPVC)
 	case restore.ApproveQuorumRecovery:
-		return r.patchObservedObject(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.RecoveryApprovalForRestore(o.restore)))
+		return r.patchIfUIDMatches(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.QuorumRecoveryApprovalForRestore(o.restore)))
 	case restore.RevokeRecoveryApproval:
-		return r.patchObservedObject(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, nil))
+		return r.patchIfUIDMatches(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, nil))
 	case restore.RecordKeyspaceRestore:
 		return r.recordKeyspaceRestore(ctx, o)
 	}
@@ -81,7 +81,7 @@ func (r *Reconciler) setFinalizer(ctx context.Context, o *observedRestore, on bo
 	// A merge patch replaces the whole finalizer list, so use optimistic locking to avoid undoing a
 	// concurrent change.
 	patch := map[string]any{"metadata": map[string]any{"finalizers": changed.Finalizers, "resourceVersion": o.restore.ResourceVersion}}
-	return client.IgnoreNotFound(r.patchObservedObject(ctx, o.restore, patch))
+	return client.IgnoreNotFound(r.patchIfUIDMatches(ctx, o.restore, patch))
 }
 
 // annotationImage records the image with which the operator created a Job.
@@ -135,7 +135,7 @@ func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task rest
 			metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationRecoveryWindowEnd, o.recoveryWindowEnd.UTC().Format(time.RFC3339))
 		}
 	case restore.RestoreVolumeJob:
-		job = jobs.RestoreVolumeJob(name, o.sourceAtVerifiedPoint(r.jobImage(o, task)), resources.RestoreOptions{ClusterToken: o.plannerState.ProgressMarker.ClusterToken, UsesPeerTLS: specEnablesPeerTLS(o.cluster), RevisionBump: max(o.plannerState.RevisionBump, o.plannerState.ProgressMarker.RevisionBump)})
+		job = jobs.RestoreVolumeJob(name, o.sourcePinnedToVerifiedTime(r.jobImage(o, task)), resources.RestoreVolumeOptions{ClusterToken: o.plannerState.ProgressMarker.ClusterToken, UsesPeerTLS: specEnablesPeerTLS(o.cluster), RevisionBump: max(o.plannerState.RevisionBump, o.plannerState.ProgressMarker.RevisionBump)})
 	case restore.RollbackJob:
 		job = jobs.UndoRestoreJob(name)
 		job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, task)
@@ -218,7 +218,7 @@ func newPreRestoreBackup(o *observedRestore) *v1alpha1.MetaStoreBackup {
 // first member's PVC.
 func (o *observedRestore) initialProgressMarker(d restore.Decision) restore.ProgressMarker {
 	m := restore.ProgressMarker{
-		RestoreName: o.restore.Name, RestoreUID: string(o.restore.UID), RevisionBump: d.RevisionBump, TimeWithRevisionImage: o.timeWithRevisionImage,
+		RestoreName: o.restore.Name, RestoreUID: string(o.restore.UID), RevisionBump: d.RevisionBump, ImageSupportingTimeAndRevisionTarget: o.imageSupportingTimeAndRevision,
 		ClusterToken: cluster.RestoredClusterToken(o.cluster, o.restore),
 	}
 	if o.restore.Spec.Mode == v1alpha1.RestoreInPlace {
@@ -234,16 +234,16 @@ func (r *Reconciler) createFirstMemberPVC(ctx context.Context, o *observedRestor
 	if err != nil {
 		return fmt.Errorf("encode the restore marker: %w", err)
 	}
-	return r.Client.Create(ctx, r.newResourceBuilder(o).SeedMemberPVC(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
+	return r.Client.Create(ctx, r.newResourceBuilder(o).FirstMemberPVC(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
 }
 
-func (r *Reconciler) writeProgressMarker(ctx context.Context, o *observedRestore, d restore.Decision) error {
+func (r *Reconciler) writeProgressAnnotation(ctx context.Context, o *observedRestore, d restore.Decision) error {
 	m := o.initialProgressMarker(d)
 	if o.plannerState.ProgressMarker != nil {
 		m = *o.plannerState.ProgressMarker
 	}
 	m.Phase, m.PhaseStartedAt, m.RollbackCause, m.NoClientWrites = d.MarkerPhase, o.plannerState.Now, d.RollbackCause, d.NoClientWrites
-	patch, err := cluster.RestoreMarkerPatch(o.firstMemberPVC, m)
+	patch, err := cluster.RestoreProgressPatch(o.firstMemberPVC, m)
 	if err != nil {
 		return err
 	}
@@ -256,34 +256,34 @@ func (r *Reconciler) writeProgressMarker(ctx context.Context, o *observedRestore
 		}
 		patch["metadata"].(map[string]any)["annotations"].(map[string]any)[resources.AnnotationClusterToken] = token
 	}
-	return r.patchObservedObject(ctx, o.firstMemberPVC, patch)
+	return r.patchIfUIDMatches(ctx, o.firstMemberPVC, patch)
 }
 
-func (r *Reconciler) markMemberServed(ctx context.Context, o *observedRestore) error {
+func (r *Reconciler) recordRestoredMemberHasServed(ctx context.Context, o *observedRestore) error {
 	m := *o.plannerState.ProgressMarker
-	m.MemberHasServed = true
-	patch, err := cluster.RestoreMarkerPatch(o.firstMemberPVC, m)
+	m.MemberHasServedClients = true
+	patch, err := cluster.RestoreProgressPatch(o.firstMemberPVC, m)
 	if err != nil {
 		return err
 	}
-	return r.patchObservedObject(ctx, o.firstMemberPVC, patch)
+	return r.patchIfUIDMatches(ctx, o.firstMemberPVC, patch)
 }
 
-// removeProgressMarker removes the restore's progress annotation from the first member's PVC. The cluster
+// removeProgressAnnotation removes the restore's progress annotation from the first member's PVC. The cluster
 // then resumes normal operation with the restored data, or with its previous data after a rollback.
-func (r *Reconciler) removeProgressMarker(ctx context.Context, o *observedRestore) error {
+func (r *Reconciler) removeProgressAnnotation(ctx context.Context, o *observedRestore) error {
 	annotations := map[string]any{plan.AnnotationRestore: nil}
 	if o.plannerState.ProgressMarker.RollbackCause == nil {
 		annotations[resources.AnnotationClusterToken] = o.plannerState.ProgressMarker.ClusterToken
 		cluster.AnnotateCompletedRequests(annotations, append(cluster.CompletedRequestIDs(o.memberPVCs...), cluster.RestoreRequestID(o.restore)))
 	}
-	return r.patchObservedObject(ctx, o.firstMemberPVC, map[string]any{"metadata": map[string]any{
+	return r.patchIfUIDMatches(ctx, o.firstMemberPVC, map[string]any{"metadata": map[string]any{
 		"annotations": annotations, "resourceVersion": o.firstMemberPVC.ResourceVersion,
 	}})
 }
 
-// patchObservedObject patches the observed object, and never a newer object with the same name.
-func (r *Reconciler) patchObservedObject(ctx context.Context, object client.Object, patch map[string]any) error {
+// patchIfUIDMatches patches the observed object, and never a newer object with the same name.
+func (r *Reconciler) patchIfUIDMatches(ctx context.Context, object client.Object, patch map[string]any) error {
 	if err := kube.PatchIfUIDMatches(ctx, r.Client, object, patch); err != nil {
 		return fmt.Errorf("patch %s: %w", object.GetName(), err)
 	}

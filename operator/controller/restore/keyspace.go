@@ -19,9 +19,9 @@ import (
 // annotationKeyspaceUID records the UID of the MetaStoreKeyspace that a Job was created for.
 const annotationKeyspaceUID = "metastore.io/keyspace-uid"
 
-// restorableKeyspaceReasons are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow
+// notReadyReasonsAllowingRestore are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow
 // restoring the keyspace.
-var restorableKeyspaceReasons = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
+var notReadyReasonsAllowingRestore = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
 
 // observeKeyspace reads the MetaStoreKeyspace to restore and its credentials Secret. It is used only if
 // spec.mode is Keyspace.
@@ -34,14 +34,14 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	f := &restore.KeyspaceState{BootstrapsFromRestore: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, ReadyMessage: "it has not reported a status yet"}
 	o.plannerState.Keyspace, o.plannerState.KeyspaceNameConfirmed = f, s.ConfirmKeyspaceName != ""
 	f.RestoreRecorded = slices.Contains(cluster.CompletedRequestIDs(k), cluster.RestoreRequestID(o.restore))
-	o.plannerState.AlreadyApplied = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsKeyspaceBootstrapped(k)
+	o.plannerState.AlreadyExecuted = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsKeyspaceBootstrapped(k)
 	// Check whether the PVCs list this restore as already applied. Skip the check for a keyspace's initial
 	// restore (spec.bootstrap), which must run again if the keyspace is recreated.
 	if !f.BootstrapsFromRestore {
 		if o.memberPVCs, err = r.listMemberPVCs(ctx, cluster.ClusterKeyForKeyspace(k)); err != nil {
 			return err
 		}
-		o.plannerState.AlreadyApplied = o.plannerState.AlreadyApplied || cluster.IsKeyspaceRestoreRecorded(o.restore, o.memberPVCs)
+		o.plannerState.AlreadyExecuted = o.plannerState.AlreadyExecuted || cluster.IsKeyspaceRestoreRecorded(o.restore, o.memberPVCs)
 	}
 	if o.cluster, err = r.getClusterHostingKeyspace(ctx, o); err != nil || o.cluster == nil {
 		return err
@@ -57,7 +57,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	if ready.Reason == v1alpha1.ReasonAwaitingRestore {
 		secret, f.ReadyMessage = resources.BootstrapSecretName(k), "it has no Secret yet"
 	}
-	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(restorableKeyspaceReasons, ready.Reason) {
+	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(notReadyReasonsAllowingRestore, ready.Reason) {
 		return nil
 	}
 	o.keyspaceSecret, err = kube.GetOrNil(ctx, r.APIReader, o.restore, secret, &corev1.Secret{})
@@ -103,7 +103,7 @@ func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedResto
 	for _, pvc := range o.memberPVCs {
 		annotations := map[string]any{}
 		cluster.RecordKeyspaceRestored(annotations, o.restore, o.memberPVCs)
-		if err := r.patchObservedObject(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion}}); err != nil {
+		if err := r.patchIfUIDMatches(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion}}); err != nil {
 			return err
 		}
 	}
@@ -114,5 +114,5 @@ func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedResto
 	if o.keyspace.Spec.Bootstrap != nil {
 		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspace)
 	}
-	return r.patchObservedObject(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})
+	return r.patchIfUIDMatches(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})
 }

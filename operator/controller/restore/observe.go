@@ -43,10 +43,10 @@ type observedRestore struct {
 	// recoveryWindowEnd is the latest restorable time according to the status of the source backup schedule.
 	// It is nil unless the restore targets the latest point in that schedule's change archive.
 	recoveryWindowEnd *metav1.Time
-	// timeWithRevisionImage is a container image that is known to support restoring to a target time and a
+	// imageSupportingTimeAndRevision is a container image that is known to support restoring to a target time and a
 	// target revision together. It is the verification Job's image if that Job reported such support, and
 	// otherwise empty.
-	timeWithRevisionImage string
+	imageSupportingTimeAndRevision string
 	// keyspace is the MetaStoreKeyspace to restore. It is nil if it does not exist, or if a whole cluster is
 	// restored.
 	keyspace *v1alpha1.MetaStoreKeyspace
@@ -99,9 +99,9 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 	c := o.cluster
 	requests := cluster.CompletedRequestIDs(o.memberPVCs...)
 	f := &restore.ClusterState{
-		HasServed: c.Status.ClusterID != "", Paused: c.Spec.Paused, Hibernated: c.Spec.Hibernated, Deleting: c.DeletionTimestamp != nil,
+		HasServedClients: c.Status.ClusterID != "", Paused: c.Spec.Paused, Hibernated: c.Spec.Hibernated, Deleting: c.DeletionTimestamp != nil,
 		Available: meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable), Revision: c.Status.Revision,
-		QuorumRecoveryApproved: cluster.IsQuorumRecoveryApproved(c, requests), NextRecoveryApprovalValue: cluster.NextRecoveryApprovalValue(c, requests), ReadyMessage: "it has not reported a status yet",
+		QuorumRecoveryApproved: cluster.IsQuorumRecoveryApproved(c, requests), NextRecoveryApprovalValue: cluster.UnusedQuorumRecoveryApproval(c, requests), ReadyMessage: "it has not reported a status yet",
 	}
 	if b := c.Spec.Bootstrap; b != nil {
 		f.BootstrapRestoreName = b.Restore
@@ -119,9 +119,9 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 		f.DataLost = available.Reason == plan.ReasonDataLost
 	}
 	o.plannerState.Cluster = f
-	f.RecreatedOnExistingPVCs = !f.HasServed && o.recordedClusterID() != ""
+	f.RecreatedOnExistingPVCs = !f.HasServedClients && o.clusterIDFromPVCs() != ""
 	f.PVCsTerminating = slices.ContainsFunc(o.memberPVCs, func(pvc *corev1.PersistentVolumeClaim) bool {
-		return pvc.DeletionTimestamp != nil || cluster.OwnedByPreviousCluster(pvc, c)
+		return pvc.DeletionTimestamp != nil || cluster.IsOwnedByDeletedCluster(pvc, c)
 	})
 	if o.restore.Spec.Mode != v1alpha1.RestoreForceNewCluster {
 		o.memberConfigMap, err = kube.GetOrNil(ctx, r.APIReader, o.restore, resources.ConfigMapName(c.Name), &corev1.ConfigMap{})
@@ -142,9 +142,9 @@ func (r *Reconciler) observePVCs(ctx context.Context, o *observedRestore) error 
 	}
 	request := cluster.RestoreRequestID(o.restore)
 	if o.restore.Spec.Mode == v1alpha1.RestoreForceNewCluster {
-		request = cluster.RecoveryApprovalRequestID(cluster.RecoveryApprovalForRestore(o.restore))
+		request = cluster.QuorumRecoveryApprovalID(cluster.QuorumRecoveryApprovalForRestore(o.restore))
 	}
-	o.plannerState.AlreadyApplied = slices.Contains(cluster.CompletedRequestIDs(o.memberPVCs...), request)
+	o.plannerState.AlreadyExecuted = slices.Contains(cluster.CompletedRequestIDs(o.memberPVCs...), request)
 	return nil
 }
 
@@ -156,8 +156,8 @@ func (r *Reconciler) listMemberPVCs(ctx context.Context, clusterKey client.Objec
 	return all, err
 }
 
-// recordedClusterID returns the ID of the cluster whose data the PVCs hold, or "" if none records one.
-func (o *observedRestore) recordedClusterID() string {
+// clusterIDFromPVCs returns the ID of the cluster whose data the PVCs hold, or "" if none records one.
+func (o *observedRestore) clusterIDFromPVCs() string {
 	for _, pvc := range o.memberPVCs {
 		if id := cluster.ClusterIDOnPVC(pvc); id != "" {
 			return id
@@ -174,7 +174,7 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 		return err
 	}
 	o.plannerState.FirstMemberPVCExists, o.plannerState.FirstMemberPVCTerminating = o.firstMemberPVC != nil, o.firstMemberPVC != nil && o.firstMemberPVC.DeletionTimestamp != nil
-	switch m := cluster.ReadRestoreMarker(o.firstMemberPVC); {
+	switch m := cluster.ParseRestoreProgressAnnotation(o.firstMemberPVC); {
 	case m == nil:
 	case m.RestoreUID == string(o.restore.UID):
 		o.plannerState.ProgressMarker = m
@@ -206,7 +206,7 @@ func (r *Reconciler) observeFirstMemberPod(ctx context.Context, o *observedResto
 	if pod == nil || err != nil {
 		return err
 	}
-	o.plannerState.Cluster.FirstMemberStartedAt, o.plannerState.Cluster.FirstMemberHasServed = sandboxReadyTime(pod), podWasEverReady(pod)
+	o.plannerState.Cluster.FirstMemberStartedAt, o.plannerState.Cluster.FirstMemberHasServedClients = sandboxReadyTime(pod), podWasEverReady(pod)
 	return nil
 }
 
@@ -252,7 +252,7 @@ func (r *Reconciler) observePreRestoreBackup(ctx context.Context, o *observedRes
 	if !o.plannerState.PreRestoreBackup.Complete {
 		return nil
 	}
-	why, err := kube.ExplainLostBackupArtifact(ctx, r.APIReader, b)
+	why, err := kube.ExplainMissingBackupData(ctx, r.APIReader, b)
 	if why != "" {
 		o.plannerState.PreRestoreBackup.Failure = &restore.Failure{Reason: "ClaimDeleted", Message: why}
 	}
@@ -326,8 +326,8 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 	if f.Failure == nil && result.RecoveryPoint != nil {
 		o.recoveryPoint = result.RecoveryPoint
 	}
-	if task == restore.VerifyBackupJob && result.SupportsTimeWithRevision {
-		o.timeWithRevisionImage = job.Annotations[annotationImage]
+	if task == restore.VerifyBackupJob && result.SupportsTimeAndRevisionTarget {
+		o.imageSupportingTimeAndRevision = job.Annotations[annotationImage]
 	}
 	if task == restore.LoadKeyspaceJob && !o.backupSource.IsEtcdSnapshot {
 		o.manifest = result.Manifest

@@ -91,7 +91,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	if kube.RestoreFinished(object) && !hasFinalizer(object) {
-		return r.ensureRestoreRecord(ctx, object)
+		return r.ensureRestoreRecordedAsApplied(ctx, object)
 	}
 	if err := r.APIReader.Get(ctx, req.NamespacedName, object); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
@@ -102,21 +102,21 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	}
 	d := restore.Next(o.plannerState)
 	actErr := r.executeAndRecordStep(ctx, o, d)
-	if d.Outcome == restore.OutcomeComplete && modeUsesRestoreRecord(object) {
-		r.recordRestoreBeforeCompletion(ctx, object)
+	if d.Outcome == restore.OutcomeComplete && shouldRecordRestoreInCluster(object) {
+		r.tryRecordRestoreAsApplied(ctx, object)
 	}
 	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
-	case kube.IsStaleObservation(actErr) || apierrors.IsAlreadyExists(actErr):
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
+	case kube.IsStaleReadError(actErr) || apierrors.IsAlreadyExists(actErr):
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action == restore.RemoveFinalizer:
-		return r.ensureRestoreRecord(ctx, object)
+		return r.ensureRestoreRecordedAsApplied(ctx, object)
 	case d.Action != restore.NoAction || d.Outcome != restore.OutcomeInProgress:
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
+	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 }

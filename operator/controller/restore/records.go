@@ -52,13 +52,13 @@ func (r *Reconciler) clusterHasRestoreRecord(ctx context.Context, c *v1alpha1.Me
 // applied. If they do not respond, the restore waits.
 func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observedRestore) error {
 	w, k := &o.plannerState, o.plannerState.Keyspace
-	if _, begun := w.JobsByKind[restore.LoadKeyspaceJob]; begun || w.Finished || w.AlreadyApplied || k == nil || k.BootstrapsFromRestore || !k.AcceptsConnections {
+	if _, begun := w.JobsByKind[restore.LoadKeyspaceJob]; begun || w.Finished || w.AlreadyExecuted || k == nil || k.BootstrapsFromRestore || !k.AcceptsConnections {
 		return nil
 	}
 	c := &v1alpha1.MetaStoreCluster{}
 	err := r.APIReader.Get(ctx, cluster.ClusterKeyForKeyspace(o.keyspace), c)
 	if err == nil {
-		w.AlreadyApplied, err = r.clusterHasRestoreRecord(ctx, c, o.restore)
+		w.AlreadyExecuted, err = r.clusterHasRestoreRecord(ctx, c, o.restore)
 	}
 	if err != nil {
 		k.AcceptsConnections, k.ReadyMessage = false, "cannot determine whether this restore was already applied: "+err.Error()
@@ -66,24 +66,24 @@ func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observ
 	return nil
 }
 
-// ensureRestoreRecord makes sure that a finished restore is recorded as applied in the cluster's data, and
+// ensureRestoreRecordedAsApplied makes sure that a finished restore is recorded as applied in the cluster's data, and
 // schedules the next check. This also covers restores that finished under an older operator, which wrote no
 // such records.
-func (r *Reconciler) ensureRestoreRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
-	if !modeUsesRestoreRecord(object) {
+func (r *Reconciler) ensureRestoreRecordedAsApplied(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
+	if !shouldRecordRestoreInCluster(object) {
 		return ctrl.Result{}, nil
 	}
 	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Reason != "CarriedOut" {
 		return ctrl.Result{}, nil
 	}
-	c, err := r.getTargetClusterWithKeyspaces(ctx, object)
+	c, err := r.getTargetClusterIfKeyspacesEnabled(ctx, object)
 	switch {
 	case err != nil:
 		return ctrl.Result{}, err
 	case c == nil, c.Spec.Hibernated:
 		return ctrl.Result{RequeueAfter: restoreRecordCheckInterval}, nil
 	case !meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable):
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileIdle}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.IdlePollInterval}, nil
 	}
 	pvcs, err := r.listMemberPVCs(ctx, client.ObjectKeyFromObject(c))
 	if err != nil {
@@ -98,11 +98,11 @@ func (r *Reconciler) ensureRestoreRecord(ctx context.Context, object *v1alpha1.M
 	return ctrl.Result{RequeueAfter: restoreRecordCheckInterval}, nil
 }
 
-// recordRestoreBeforeCompletion records in the cluster's data that a restore was applied, just before the
+// tryRecordRestoreAsApplied records in the cluster's data that a restore was applied, just before the
 // restore is reported as complete, so that a backup taken right afterwards contains the record. A failure
-// does not delay the completion, because the data is already restored and ensureRestoreRecord retries.
-func (r *Reconciler) recordRestoreBeforeCompletion(ctx context.Context, object *v1alpha1.MetaStoreRestore) {
-	c, err := r.getTargetClusterWithKeyspaces(ctx, object)
+// does not delay the completion, because the data is already restored and ensureRestoreRecordedAsApplied retries.
+func (r *Reconciler) tryRecordRestoreAsApplied(ctx context.Context, object *v1alpha1.MetaStoreRestore) {
+	c, err := r.getTargetClusterIfKeyspacesEnabled(ctx, object)
 	if c != nil {
 		err = r.writeRestoreRecord(ctx, c, object)
 	}
@@ -119,16 +119,16 @@ func (r *Reconciler) writeRestoreRecord(ctx context.Context, c *v1alpha1.MetaSto
 	return r.NewRestoreRecordsClient(conn.Credentials).RecordRestore(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
-// modeUsesRestoreRecord reports whether restores of this spec.mode write a record into the cluster's data,
+// shouldRecordRestoreInCluster reports whether restores of this spec.mode write a record into the cluster's data,
 // which prevents them from being applied twice.
-func modeUsesRestoreRecord(r *v1alpha1.MetaStoreRestore) bool {
+func shouldRecordRestoreInCluster(r *v1alpha1.MetaStoreRestore) bool {
 	return r.Spec.Mode == v1alpha1.RestoreKeyspace || r.Spec.Mode == v1alpha1.RestoreInPlace
 }
 
-// getTargetClusterWithKeyspaces returns the cluster that a restore targets if it has keyspaces enabled, and
+// getTargetClusterIfKeyspacesEnabled returns the cluster that a restore targets if it has keyspaces enabled, and
 // otherwise nil. It reads the cluster from the cache, because every finished restore calls it repeatedly
 // while the cluster is unavailable.
-func (r *Reconciler) getTargetClusterWithKeyspaces(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
+func (r *Reconciler) getTargetClusterIfKeyspacesEnabled(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
 	key := client.ObjectKey{Namespace: object.Namespace, Name: object.Spec.ClusterName}
 	if object.Spec.Mode == v1alpha1.RestoreKeyspace {
 		k, err := kube.GetOrNil(ctx, r.APIReader, object, object.Spec.KeyspaceName, &v1alpha1.MetaStoreKeyspace{})

@@ -24,8 +24,8 @@ func TestRecordWaitsForTheClusterWithoutAPIRequests(t *testing.T) {
 	if err := builder.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	pace := kube.RequeueIntervals{WhileIdle: time.Second}
-	for hibernated, want := range map[bool]time.Duration{false: pace.WhileIdle, true: restoreRecordCheckInterval} {
+	pace := kube.RequeueIntervals{IdlePollInterval: time.Second}
+	for hibernated, want := range map[bool]time.Duration{false: pace.IdlePollInterval, true: restoreRecordCheckInterval} {
 		cache := fake.NewClientBuilder().WithScheme(scheme).WithObjects(&v1alpha1.MetaStoreCluster{
 			ObjectMeta: metav1.ObjectMeta{Name: "x"},
 			Spec:       v1alpha1.MetaStoreClusterSpec{Hibernated: hibernated, Keyspaces: &v1alpha1.KeyspacesSpec{}},
@@ -37,7 +37,7 @@ func TestRecordWaitsForTheClusterWithoutAPIRequests(t *testing.T) {
 				return c.Get(ctx, key, o, opts...)
 			},
 		})}
-		result, err := r.ensureRestoreRecord(t.Context(), &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreInPlace, ClusterName: "x"}})
+		result, err := r.ensureRestoreRecordedAsApplied(t.Context(), &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreInPlace, ClusterName: "x"}})
 		if err != nil || result.RequeueAfter != want || requests != 0 {
 			t.Errorf("hibernated %t: got %d API requests, a retry after %s and error %v; want only a retry after %s", hibernated, requests, result.RequeueAfter, err, want)
 		}

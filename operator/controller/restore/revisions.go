@@ -23,8 +23,8 @@ func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observedRe
 		return nil
 	}
 	highest, err := r.QueryHighestKeyspaceRevision(ctx, o.cluster)
-	if err == nil && !w.AlreadyApplied {
-		w.AlreadyApplied, err = r.clusterHasRestoreRecord(ctx, o.cluster, o.restore)
+	if err == nil && !w.AlreadyExecuted {
+		w.AlreadyExecuted, err = r.clusterHasRestoreRecord(ctx, o.cluster, o.restore)
 	}
 	if err != nil {
 		w.Cluster.KeyspaceRevisionError = err.Error()

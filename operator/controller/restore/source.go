@@ -28,11 +28,11 @@ func (r *Reconciler) observeBackupSource(ctx context.Context, o *observedRestore
 	o.backupSource.Encryption, o.backupSource.Keyspace, o.backupSource.RecoveryTarget = s.Encryption, s.SourceKeyspace, s.Until
 	switch from := s.Source; {
 	case from.BackupRef != nil:
-		if err := r.resolveBackupRef(ctx, o, from.BackupRef.Name); err != nil || o.plannerState.MissingInput != nil {
+		if err := r.resolveBackupRef(ctx, o, from.BackupRef.Name); err != nil || o.plannerState.MissingObject != nil {
 			return err
 		}
 	case from.ScheduleRef != nil:
-		if err := r.resolveScheduleRef(ctx, o, from.ScheduleRef.Name); err != nil || o.plannerState.MissingInput != nil {
+		if err := r.resolveScheduleRef(ctx, o, from.ScheduleRef.Name); err != nil || o.plannerState.MissingObject != nil {
 			return err
 		}
 	case from.Artifact != nil:
@@ -43,7 +43,7 @@ func (r *Reconciler) observeBackupSource(ctx context.Context, o *observedRestore
 		o.backupSource.Path = resources.PathInDestination(from.EtcdSnapshot.Destination, from.EtcdSnapshot.File)
 	}
 	if s.Mode == v1alpha1.RestoreInPlace && !ptr.Deref(s.AllowForeignCluster, false) && !o.backupSource.IsEtcdSnapshot && o.cluster != nil {
-		o.backupSource.ExpectedClusterID = cmp.Or(o.cluster.Status.ClusterID, o.recordedClusterID())
+		o.backupSource.ExpectedClusterID = cmp.Or(o.cluster.Status.ClusterID, o.clusterIDFromPVCs())
 	}
 	return r.checkJobInputsExist(ctx, o)
 }
@@ -54,16 +54,16 @@ func (r *Reconciler) resolveBackupRef(ctx context.Context, o *observedRestore, n
 	case err != nil:
 		return err
 	case b == nil:
-		o.plannerState.MissingInput = &restore.Failure{Reason: "BackupMissing", Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name)}
+		o.plannerState.MissingObject = &restore.Failure{Reason: "BackupMissing", Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name)}
 		return nil
 	}
 	if c := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); c != nil && c.Status == "True" {
-		o.plannerState.MissingInput = &restore.Failure{Reason: "BackupFailed", Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
+		o.plannerState.MissingObject = &restore.Failure{Reason: "BackupFailed", Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
 			"restore from another backup", name)}
 		return nil
 	}
 	if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) {
-		o.plannerState.MissingInput = &restore.Failure{Reason: "BackupIncomplete", Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
+		o.plannerState.MissingObject = &restore.Failure{Reason: "BackupIncomplete", Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
 		return nil
 	}
 	o.setBackupSource(resources.BackupArtifactPath(b), &b.Spec)
@@ -76,10 +76,10 @@ func (r *Reconciler) resolveScheduleRef(ctx context.Context, o *observedRestore,
 	case err != nil:
 		return err
 	case s == nil:
-		o.plannerState.MissingInput = &restore.Failure{Reason: "ScheduleMissing", Message: fmt.Sprintf(
+		o.plannerState.MissingObject = &restore.Failure{Reason: "ScheduleMissing", Message: fmt.Sprintf(
 			"MetaStoreBackupSchedule %s does not exist; to restore from the archive of a deleted schedule, use source.artifact", name)}
 	case s.Spec.Changes == nil:
-		o.plannerState.MissingInput = &restore.Failure{Reason: "ChangesMissing", Message: fmt.Sprintf(
+		o.plannerState.MissingObject = &restore.Failure{Reason: "ChangesMissing", Message: fmt.Sprintf(
 			"MetaStoreBackupSchedule %s has no spec.changes; restore one of its backups with source.backupRef", name)}
 	default:
 		o.setBackupSource(resources.ArchivePath(s), &s.Spec.Template.Spec)
@@ -119,13 +119,13 @@ func (o *observedRestore) setBackupSource(artifact string, spec *v1alpha1.MetaSt
 	}
 }
 
-// sourceAtVerifiedPoint returns the restore's source, pinned to the point in time that the verification Job
+// sourcePinnedToVerifiedTime returns the restore's source, pinned to the point in time that the verification Job
 // checked. Without pinning, a target such as "latest" could move, because the change archive keeps growing. A
 // target revision is pinned only if image, which runs the restore Job, supports specifying both a time and a
 // revision.
-func (o *observedRestore) sourceAtVerifiedPoint(image string) resources.RestoreSource {
+func (o *observedRestore) sourcePinnedToVerifiedTime(image string) resources.RestoreSource {
 	s := o.backupSource
-	if s.RecoveryTarget != nil && o.recoveryPoint != nil && (s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.TimeWithRevisionImage == image) {
+	if s.RecoveryTarget != nil && o.recoveryPoint != nil && (s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.ImageSupportingTimeAndRevisionTarget == image) {
 		s.RecoveryTarget = s.RecoveryTarget.DeepCopy()
 		s.RecoveryTarget.Time = o.recoveryPoint.Time.UTC().Format(time.RFC3339Nano)
 	}
@@ -141,11 +141,11 @@ func (r *Reconciler) checkJobInputsExist(ctx context.Context, o *observedRestore
 			return err
 		}
 		if pvc == nil {
-			o.plannerState.MissingInput = &restore.Failure{Reason: "ClaimMissing", Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
+			o.plannerState.MissingObject = &restore.Failure{Reason: "ClaimMissing", Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
 			return nil
 		}
 		o.backupSource.IsVolumeReadOnly = !slices.ContainsFunc(pvc.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool { return m != corev1.ReadOnlyMany })
-		if err := r.checkVolumesShareNode(ctx, o, pvc); err != nil || o.plannerState.MissingInput != nil {
+		if err := r.checkVolumesMountableOnSameNode(ctx, o, pvc); err != nil || o.plannerState.MissingObject != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (r *Reconciler) checkJobInputsExist(ctx context.Context, o *observedRestore
 		}
 	}
 	for _, need := range needs {
-		if err := r.checkSecretKeys(ctx, o, need); err != nil || o.plannerState.MissingInput != nil {
+		if err := r.checkSecretKeys(ctx, o, need); err != nil || o.plannerState.MissingObject != nil {
 			return err
 		}
 	}
@@ -187,9 +187,9 @@ func (r *Reconciler) checkSecretKeys(ctx context.Context, o *observedRestore, ne
 	}
 	for _, key := range need.requiredKeys {
 		if s == nil || len(s.Data[key]) == 0 {
-			o.plannerState.MissingInput = &restore.Failure{Reason: "SecretMissing", Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
+			o.plannerState.MissingObject = &restore.Failure{Reason: "SecretMissing", Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
 			if key == v1alpha1.EncryptionKeyRecipients {
-				o.plannerState.MissingInput.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
+				o.plannerState.MissingObject.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
 			}
 			return nil
 		}

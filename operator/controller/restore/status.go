@@ -22,7 +22,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedRestore, d res
 	if o.plannerState.Finished || d.StatusStep == "" {
 		return nil
 	}
-	if kube.IsStaleObservation(actErr) || apierrors.IsAlreadyExists(actErr) {
+	if kube.IsStaleReadError(actErr) || apierrors.IsAlreadyExists(actErr) {
 		// Do not report an error that comes from a stale observation; the next reconcile retries the action.
 		actErr = nil
 	}
@@ -33,7 +33,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedRestore, d res
 	if s.StartedAt == nil {
 		s.StartedAt = &now
 	}
-	s.Steps = advanceStatusSteps(s.Steps, d.StatusStep, now)
+	s.Steps = appendRestoreStatusStep(s.Steps, d.StatusStep, now)
 	if o.manifest != nil {
 		s.Manifest = o.manifest
 	}
@@ -58,9 +58,9 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedRestore, d res
 	return nil
 }
 
-// advanceStatusSteps appends the named step to status.steps and marks the previous step as completed, unless
+// appendRestoreStatusStep appends the named step to status.steps and marks the previous step as completed, unless
 // the named step is already listed.
-func advanceStatusSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
+func appendRestoreStatusStep(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
 	for i := range steps {
 		if steps[i].Name == name {
 			return steps

@@ -15,10 +15,10 @@ import (
 	"metastore.io/metastore/operator/plan/restore"
 )
 
-// checkVolumesShareNode checks, before the members are stopped, that some node can mount both the volume with
+// checkVolumesMountableOnSameNode checks, before the members are stopped, that some node can mount both the volume with
 // the backup and the first member's volume. The restore Job needs both, but they may be local disks of
 // different nodes. A namespace-scoped operator cannot read PersistentVolumes and nodes, and skips the check.
-func (r *Reconciler) checkVolumesShareNode(ctx context.Context, o *observedRestore, source *corev1.PersistentVolumeClaim) error {
+func (r *Reconciler) checkVolumesMountableOnSameNode(ctx context.Context, o *observedRestore, source *corev1.PersistentVolumeClaim) error {
 	if o.firstMemberPVC == nil || o.plannerState.ProgressMarker != nil || o.plannerState.Finished {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (r *Reconciler) checkVolumesShareNode(ctx context.Context, o *observedResto
 	if err != nil || !known || slices.ContainsFunc(nodes, both) {
 		return err
 	}
-	o.plannerState.MissingInput = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
+	o.plannerState.MissingObject = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
 		"No node can mount both the source PVC %s and the first member's PVC %s; copy the backup to a volume that the first "+
 			"member's node can mount, or to a bucket", source.Name, o.firstMemberPVC.Name)}
 	return nil

@@ -46,18 +46,18 @@ func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStor
 		action, health = backup.NextForArchiver(a.plannerState)
 		err = r.executeArchiverAction(ctx, s, a, action, health)
 	}
-	if err != nil && !kube.IsStaleObservation(err) {
+	if err != nil && !kube.IsStaleReadError(err) {
 		// The archiver's Deployment could not be updated. If the archiver still uses an outdated destination
 		// or encryption key, stop it instead.
 		if a.plannerState.OutputConfigOutdated && action != backup.StopArchiver {
-			a.plannerState.StartBlocker = &backup.Blocker{Reason: "ActionFailed", Message: err.Error()}
+			a.plannerState.WaitReason = &backup.WaitReason{Reason: "ActionFailed", Message: err.Error()}
 			action, health = backup.NextForArchiver(a.plannerState)
 			err = errors.Join(err, r.executeArchiverAction(ctx, s, a, action, health))
 		}
 		health = backup.ArchiveHealth{State: backup.ArchiveDegraded, Reason: "ActionFailed", Message: err.Error()}
 	}
 	report := newArchiveStatusReport(s, health, a.plannerState.Progress)
-	report.requeueAfter = r.archiverPollInterval(action, health, a.plannerState.ArchiveListedInStatus)
+	report.requeueAfter = r.archiverPollInterval(action, health, a.plannerState.ArchiveRecordedInStatus)
 	return report
 }
 
@@ -67,17 +67,17 @@ func (r *Reconciler) archiverPollInterval(action backup.ArchiverAction, v backup
 	case v.State == backup.ArchiveOff:
 		return 0
 	case v.State == backup.ArchiveDegraded:
-		return r.RequeueIntervals.WhileIdle
+		return r.RequeueIntervals.IdlePollInterval
 	case action != "" || !reported:
-		return r.RequeueIntervals.AfterStep
+		return r.RequeueIntervals.DelayAfterChange
 	case v.State == backup.ArchiveStarting:
-		return r.RequeueIntervals.WhileWaiting
+		return r.RequeueIntervals.WaitingPollInterval
 	}
-	return r.RequeueIntervals.WhileIdle
+	return r.RequeueIntervals.IdlePollInterval
 }
 
 func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (*observedArchiver, error) {
-	a := &observedArchiver{plannerState: backup.ArchiverState{ArchivingEnabled: s.Spec.Changes != nil, ScheduleSuspended: s.Spec.Suspend, ArchiveListedInStatus: s.Status.Changes != nil}}
+	a := &observedArchiver{plannerState: backup.ArchiverState{ArchivingEnabled: s.Spec.Changes != nil, ScheduleSuspended: s.Spec.Suspend, ArchiveRecordedInStatus: s.Status.Changes != nil}}
 	w := &a.plannerState
 	d, err := kube.GetOrNil(ctx, r.APIReader, s, resources.ArchiverDeploymentName(s.Name), &appsv1.Deployment{})
 	if err != nil {
@@ -95,20 +95,20 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	if err := r.observeArchiverInputs(ctx, s, a); err != nil {
 		return a, err
 	}
-	if d != nil && !w.DeploymentExists && w.StartBlocker == nil {
-		w.StartBlocker = &backup.Blocker{Reason: "NameTaken", Message: fmt.Sprintf(
+	if d != nil && !w.DeploymentExists && w.WaitReason == nil {
+		w.WaitReason = &backup.WaitReason{Reason: "NameTaken", Message: fmt.Sprintf(
 			"Deployment %s belongs to another owner; delete it, or rename the schedule", d.Name)}
 	}
 	if a.desiredDeployment != nil {
 		var conflict string
 		if w.DeploymentNeedsApply, conflict = r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(s), a.desiredDeployment.Name, a.desiredDeployment, a.liveDeployment, r.Now()); conflict != "" {
-			w.StartBlocker = &backup.Blocker{Reason: "Contested", Message: conflict}
+			w.WaitReason = &backup.WaitReason{Reason: "Contested", Message: conflict}
 		}
 	}
 	// Someone has paused the Deployment's rollout, so the archiver pod still runs with an outdated pod
 	// template.
 	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas {
-		w.OutputConfigOutdated, w.StartBlocker = true, &backup.Blocker{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
+		w.OutputConfigOutdated, w.WaitReason = true, &backup.WaitReason{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
 	}
 	if w.DeploymentExists {
 		err = r.observeArchiverProgress(ctx, s, a)
@@ -131,7 +131,7 @@ func deploymentBelongsToSchedule(d *appsv1.Deployment, s *v1alpha1.MetaStoreBack
 // needs, and builds its desired Deployment.
 func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver) (err error) {
 	w, spec := &a.plannerState, &s.Spec.Template.Spec
-	search := inputs.BackupPodQuery{CachedReader: r.Client, APIReader: r.APIReader, Owner: s, Spec: spec, SpecFieldPath: "spec.template.spec", ForArchiver: true}
+	search := inputs.BackupPodInputsRequest{CachedReader: r.Client, APIReader: r.APIReader, Owner: s, Spec: spec, SpecFieldPath: "spec.template.spec", ForArchiver: true}
 	if spec.KeyspaceRef == nil {
 		if search.Cluster, err = kube.GetOrNil(ctx, r.Client, s, spec.ClusterRef.Name, &v1alpha1.MetaStoreCluster{}); err != nil {
 			return err
@@ -141,21 +141,21 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 	if err != nil {
 		return err
 	}
-	w.StartBlocker, w.DestinationPVCMissing = found.StartBlocker, found.PVCNeedsCreation
+	w.WaitReason, w.DestinationPVCMissing = found.WaitReason, found.PVCNeedsCreation
 	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s, AgeRecipientsHash: found.AgeRecipientsHash}.WritesSameArchiveAs(a.liveDeployment)
-	w.BlockerRequiresStop = w.StartBlocker != nil && slices.Contains(archiverStopReasons, w.StartBlocker.Reason)
+	w.MustStopArchiver = w.WaitReason != nil && slices.Contains(archiverStopReasons, w.WaitReason.Reason)
 	if pvc := found.DestinationPVC; pvc != nil && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
-		w.BlockerRequiresStop, w.StartBlocker = true, &backup.Blocker{Reason: "ClaimExclusive", Message: fmt.Sprintf(
+		w.MustStopArchiver, w.WaitReason = true, &backup.WaitReason{Reason: "ClaimExclusive", Message: fmt.Sprintf(
 			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not share it with the archiver pod; use another PVC", pvc.Name)}
 	}
 	w.ClusterHibernated = r.isSourceClusterHibernated(ctx, s, search.Cluster, found)
 	if clusterKey := sourceClusterKey(s, found.Keyspace); clusterKey.Namespace == s.Namespace && resources.IsSingleNodePVC(found.DestinationPVC) {
-		if w.ActiveRestoreName, err = r.activeVolumeRestoreName(ctx, clusterKey); err != nil {
+		if w.ActiveRestoreName, err = r.activeInPlaceRestoreName(ctx, clusterKey); err != nil {
 			return err
 		}
 	}
-	if w.StartBlocker == nil {
-		a.desiredDeployment = kube.WithAppliedHash(resources.ArchiverBuilder{
+	if w.WaitReason == nil {
+		a.desiredDeployment = kube.WithContentHashAnnotation(resources.ArchiverBuilder{
 			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.DefaultServerImage), UIDPolicy: r.UIDPolicy,
 			NodeArchitectures: resources.JobNodeArchitectures(search.Cluster, r.ImageArchitectures), MemberConnection: found.MemberConnection, DestinationPVC: found.DestinationPVC, SecretsHash: found.SecretsHash,
 			AgeRecipientsHash: found.AgeRecipientsHash,
@@ -181,7 +181,7 @@ func sourceClusterKey(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStore
 // false if the cluster cannot be read. If the schedule backs up a single keyspace, its cluster is looked up
 // only when the archiver cannot run.
 func (r *Reconciler) isSourceClusterHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.BackupPodInputs) bool {
-	if k := found.Keyspace; k != nil && found.StartBlocker != nil {
+	if k := found.Keyspace; k != nil && found.WaitReason != nil {
 		c = &v1alpha1.MetaStoreCluster{}
 		if r.Client.Get(ctx, sourceClusterKey(s, k), c) != nil {
 			return false
@@ -190,9 +190,9 @@ func (r *Reconciler) isSourceClusterHibernated(ctx context.Context, s *v1alpha1.
 	return c != nil && c.Spec.Hibernated
 }
 
-// activeVolumeRestoreName returns the name of an in-place restore that is writing the volume of the cluster's
+// activeInPlaceRestoreName returns the name of an in-place restore that is writing the volume of the cluster's
 // first member, or "" if there is none.
-func (r *Reconciler) activeVolumeRestoreName(ctx context.Context, c client.ObjectKey) (string, error) {
+func (r *Reconciler) activeInPlaceRestoreName(ctx context.Context, c client.ObjectKey) (string, error) {
 	list := &v1alpha1.MetaStoreRestoreList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(c.Namespace)); err != nil {
 		return "", fmt.Errorf("list restores: %w", err)

@@ -42,11 +42,11 @@ func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.Me
 	w := &a.plannerState
 	pod, err := r.findArchiverPod(ctx, s)
 	if pod == nil {
-		w.PodProblem = podRejectionBlocker(a.liveDeployment)
+		w.PodProblem = explainPodCreateFailure(a.liveDeployment)
 		return err
 	}
 	if reason, message := kube.ExplainPodNotRunning(pod); reason != "" {
-		w.PodProblem = &backup.Blocker{Reason: reason, Message: message}
+		w.PodProblem = &backup.WaitReason{Reason: reason, Message: message}
 		return nil
 	}
 	if pod.Status.Phase != corev1.PodRunning || pod.Status.PodIP == "" {
@@ -62,7 +62,7 @@ func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.Me
 		w.Progress = &p
 	// Report the error only for a ready pod, because an unready one may not be listening yet.
 	case ready != nil && ready.Status == corev1.ConditionTrue:
-		w.PodProblem = &backup.Blocker{Reason: "NoAnswer", Message: fmt.Sprintf(
+		w.PodProblem = &backup.WaitReason{Reason: "NoAnswer", Message: fmt.Sprintf(
 			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverStatusPort, err)}
 	}
 	return nil
@@ -86,11 +86,11 @@ func (r *Reconciler) findArchiverPod(ctx context.Context, s *v1alpha1.MetaStoreB
 	return newest, nil
 }
 
-// podRejectionBlocker returns why the API server rejects a Deployment's pod, or nil if it does not.
-func podRejectionBlocker(d *appsv1.Deployment) *backup.Blocker {
+// explainPodCreateFailure returns why the API server rejects a Deployment's pod, or nil if it does not.
+func explainPodCreateFailure(d *appsv1.Deployment) *backup.WaitReason {
 	for _, c := range d.Status.Conditions {
 		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			return &backup.Blocker{Reason: "PodForbidden", Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
+			return &backup.WaitReason{Reason: "PodForbidden", Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
 		}
 	}
 	return nil

@@ -95,7 +95,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		r.applyBackoff.ForgetCluster(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	kube.WarnOfInvalidValues(r.EventRecorder, s)
+	kube.EmitInvalidSpecValueWarning(r.EventRecorder, s)
 	changes := r.reconcileArchiver(ctx, s)
 	w, err := newScheduleState(s, r.Now())
 	if err != nil {
@@ -119,12 +119,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action != "":
-		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
 	case d.RequeueAt.IsZero():
 		return ctrl.Result{RequeueAfter: changes.requeueAfter}, nil
 	}
 	// Requeue at least hourly, so that the schedule adapts if the system clock is changed.
-	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.RequeueIntervals.AfterStep, d.RequeueAt.Sub(w.Now)))}, nil
+	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.RequeueIntervals.DelayAfterChange, d.RequeueAt.Sub(w.Now)))}, nil
 }
 
 // planNextStep decides whether to create or delete a backup, based on the cached backups. If an action is
@@ -163,7 +163,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, s *v1alpha1.MetaS
 		}
 	case backup.RemoveBackup:
 		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.BackupName, UID: types.UID(d.BackupUID)}}
-		if err = kube.DeleteIfUIDMatches(ctx, r.Client, b); kube.IsStaleObservation(err) {
+		if err = kube.DeleteIfUIDMatches(ctx, r.Client, b); kube.IsStaleReadError(err) {
 			return nil // the backup was already deleted, and a new backup has taken its name
 		}
 	}

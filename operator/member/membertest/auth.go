@@ -76,7 +76,7 @@ func (f *FakeCluster) ChangePassword(_ context.Context, _ []string, password str
 func (f *FakeCluster) changeAuth(call string, to authState) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange(call); err != nil {
+	if err := f.commitChange(call); err != nil {
 		return err
 	}
 	if !f.isClientAuthenticated() {

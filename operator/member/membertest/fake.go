@@ -246,7 +246,7 @@ func (f *FakeCluster) Observe(_ context.Context, endpoints []string) member.Clus
 func (f *FakeCluster) AddLearner(_ context.Context, _ []string, peerURL string) (member.ID, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("add"); err != nil {
+	if err := f.commitChange("add"); err != nil {
 		return 0, err
 	}
 	if f.memberByPeerURL(peerURL) != nil {
@@ -261,15 +261,15 @@ func (f *FakeCluster) AddLearner(_ context.Context, _ []string, peerURL string) 
 func (f *FakeCluster) PromoteLearner(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("promote"); err != nil {
+	if err := f.commitChange("promote"); err != nil {
 		return err
 	}
 	m := f.memberByID[id]
 	switch {
 	case m == nil:
-		return member.ErrNotFound
+		return member.ErrMemberNotFound
 	case m.Name == "" || f.laggingPods[m.Name]:
-		return member.ErrNotReadyForChange
+		return member.ErrTemporarilyRejected
 	}
 	m.IsLearner = false
 	f.recordChange("promote %s", m.Name)
@@ -280,12 +280,12 @@ func (f *FakeCluster) PromoteLearner(_ context.Context, _ []string, id member.ID
 func (f *FakeCluster) RemoveMember(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("remove"); err != nil {
+	if err := f.commitChange("remove"); err != nil {
 		return err
 	}
 	m := f.memberByID[id]
 	if m == nil {
-		return member.ErrNotFound
+		return member.ErrMemberNotFound
 	}
 	delete(f.memberByID, id)
 	f.removedMemberIDs[id] = true
@@ -298,13 +298,13 @@ func (f *FakeCluster) RemoveMember(_ context.Context, _ []string, id member.ID) 
 func (f *FakeCluster) MoveLeader(_ context.Context, leaderEndpoint string, to member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("move"); err != nil {
+	if err := f.commitChange("move"); err != nil {
 		return err
 	}
 	m := f.memberByID[to]
 	switch {
 	case m == nil:
-		return member.ErrNotFound
+		return member.ErrMemberNotFound
 	case f.runningMemberIDByPod[podFromURL(leaderEndpoint)] != f.leaderID:
 		return errors.New("move leader: this member is not the leader")
 	case m.IsLearner || !f.isMemberRunning(m):
@@ -315,7 +315,7 @@ func (f *FakeCluster) MoveLeader(_ context.Context, leaderEndpoint string, to me
 	return nil
 }
 
-func (f *FakeCluster) beginChange(call string) error {
+func (f *FakeCluster) commitChange(call string) error {
 	if f.injectError != nil {
 		if err := f.injectError(call); err != nil {
 			return err

@@ -23,7 +23,7 @@ func TestFakeEnforcesMembershipRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := f.PromoteLearner(t.Context(), nil, id); !errors.Is(err, member.ErrNotReadyForChange) {
+	if err := f.PromoteLearner(t.Context(), nil, id); !errors.Is(err, member.ErrTemporarilyRejected) {
 		t.Errorf("promoted before it started: %v", err)
 	}
 	if got := f.StartServer("x-1", "v1", peer1, false, ""); got != StillRunning {

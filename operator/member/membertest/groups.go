@@ -78,7 +78,7 @@ func (f *FakeCluster) groupLeaderID(group uint32) member.ID {
 func (f *FakeCluster) FetchLoad(_ context.Context, endpoints map[member.ID]string) (member.ClusterLoad, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("work"); err != nil {
+	if err := f.commitChange("work"); err != nil {
 		return member.ClusterLoad{}, err
 	}
 	out := member.ClusterLoad{AtNewestFeatureLevel: !f.upgradeUnfinished, Keyspaces: slices.Clone(f.raftGroups.keyspaces), CPUUsageByMember: map[member.ID]member.CPUUsage{}}
@@ -95,7 +95,7 @@ func (f *FakeCluster) FetchLoad(_ context.Context, endpoints map[member.ID]strin
 func (f *FakeCluster) AddGroup(context.Context, []string) (uint32, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("group"); err != nil {
+	if err := f.commitChange("group"); err != nil {
 		return 0, err
 	}
 	f.raftGroups.extraGroupCount++
@@ -107,7 +107,7 @@ func (f *FakeCluster) AddGroup(context.Context, []string) (uint32, error) {
 func (f *FakeCluster) MoveKeyspace(_ context.Context, _ []string, name string, to uint32) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("keyspace"); err != nil {
+	if err := f.commitChange("keyspace"); err != nil {
 		return err
 	}
 	if f.raftGroups.remainingSlowMoveCalls > 0 {

@@ -58,7 +58,7 @@ func (f *FakeCluster) SetQuota(pod string, bytes int64) {
 func (f *FakeCluster) Compact(context.Context, []string, int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("compact"); err != nil {
+	if err := f.commitChange("compact"); err != nil {
 		return err
 	}
 	f.storage.isFullyCompacted = true
@@ -73,7 +73,7 @@ func (f *FakeCluster) Compact(context.Context, []string, int64) error {
 func (f *FakeCluster) Defragment(_ context.Context, endpoint string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("defragment"); err != nil {
+	if err := f.commitChange("defragment"); err != nil {
 		return err
 	}
 	id := f.runningMemberIDByPod[podFromURL(endpoint)]
@@ -89,7 +89,7 @@ func (f *FakeCluster) Defragment(_ context.Context, endpoint string) error {
 func (f *FakeCluster) DisarmAlarm(_ context.Context, _ []string, a member.Alarm) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("disarm"); err != nil {
+	if err := f.commitChange("disarm"); err != nil {
 		return err
 	}
 	f.storage.alarms = slices.DeleteFunc(f.storage.alarms, func(b member.Alarm) bool { return a == b })

@@ -35,12 +35,12 @@ func (f *FakeCluster) ReachabilityFailures() []string {
 func (f *FakeCluster) UpdatePeerURL(_ context.Context, _ []string, id member.ID, peerURL string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("update"); err != nil {
+	if err := f.commitChange("update"); err != nil {
 		return err
 	}
 	m := f.memberByID[id]
 	if m == nil {
-		return member.ErrNotFound
+		return member.ErrMemberNotFound
 	}
 	m.PeerURLs = []string{peerURL}
 	scheme, _, _ := strings.Cut(peerURL, ":")

@@ -32,7 +32,7 @@ func (f *FakeCluster) FeatureLevels(context.Context, []string) (member.FeatureLe
 func (f *FakeCluster) FinishUpgrade(context.Context, []string) (uint32, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.beginChange("finish upgrade"); err != nil {
+	if err := f.commitChange("finish upgrade"); err != nil {
 		return 0, err
 	}
 	f.upgradeUnfinished = false

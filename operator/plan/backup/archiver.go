@@ -57,9 +57,9 @@ type ArchiverState struct {
 	// ArchivingEnabled is true if the backup schedule sets spec.changes, and ScheduleSuspended is true if the
 	// schedule is suspended.
 	ArchivingEnabled, ScheduleSuspended bool
-	// ArchiveListedInStatus is true if the change archive is already recorded in the backup schedule's
+	// ArchiveRecordedInStatus is true if the change archive is already recorded in the backup schedule's
 	// status.
-	ArchiveListedInStatus bool
+	ArchiveRecordedInStatus bool
 	// ClusterHibernated is true if the cluster is hibernated.
 	ClusterHibernated bool
 	// ActiveRestoreName is the name of a MetaStoreRestore that has stopped the members, or empty if there is
@@ -69,8 +69,8 @@ type ArchiverState struct {
 	// WaitReason explains why the archiver cannot be started or updated yet, and is nil if it can.
 	// MustStopArchiver is true if the same problem also requires stopping a running archiver: its cluster,
 	// keyspace or PVC is gone, or it would keep backup Jobs from mounting their PVC.
-	StartBlocker        *Blocker
-	BlockerRequiresStop bool
+	WaitReason       *WaitReason
+	MustStopArchiver bool
 	// DestinationPVCMissing is true if the destination PVC does not exist yet and the operator has to create
 	// it.
 	DestinationPVCMissing bool
@@ -86,7 +86,7 @@ type ArchiverState struct {
 	// Progress is the status that the archiver reported, or nil if it did not respond. In that case,
 	// PodProblem explains why, unless the pod is just starting.
 	Progress   *ArchiverProgress
-	PodProblem *Blocker
+	PodProblem *WaitReason
 }
 
 // ArchiverAction is a step that the controller takes for an archiver.
@@ -150,8 +150,8 @@ func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
 	}
 	starting := ArchiveHealth{ArchiveStarting, "Starting", "Starting the archiver pod"}
 	switch {
-	case w.StartBlocker != nil: // the archiver cannot be updated now; a running one keeps its current settings
-	case !w.ArchiveListedInStatus:
+	case w.WaitReason != nil: // the archiver cannot be updated now; a running one keeps its current settings
+	case !w.ArchiveRecordedInStatus:
 		return "", starting
 	case w.DestinationPVCMissing:
 		return CreateArchivePVC, starting
@@ -175,10 +175,10 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	case w.ActiveRestoreName != "":
 		return ArchiveHealth{ArchivePaused, "Restoring", fmt.Sprintf("Archiving is paused, because restore %s has stopped the "+
 			"members and may need the PVC on another node", w.ActiveRestoreName)}, true
-	case w.BlockerRequiresStop:
-		return degradedHealth(w.StartBlocker), true
-	case w.OutputConfigOutdated && w.StartBlocker != nil:
-		v = degradedHealth(w.StartBlocker)
+	case w.MustStopArchiver:
+		return degradedHealth(w.WaitReason), true
+	case w.OutputConfigOutdated && w.WaitReason != nil:
+		v = degradedHealth(w.WaitReason)
 		v.Message += "; the archiver is stopped, because its destination, encryption or retention differs from the spec"
 		return v, true
 	}
@@ -187,12 +187,12 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 
 // transientStartupReasons lists the values of WaitReason.Reason that are expected while a new cluster or
 // keyspace is starting. They are not reported as problems.
-var startupBlockerReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
+var transientStartupReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
 
 // archiveHealth returns whether the change archive is up to date and, if it is not, the most likely cause.
 func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	const upToDate = "Changes are archived within 30 seconds"
-	p, h := w.Progress, w.StartBlocker
+	p, h := w.Progress, w.WaitReason
 	current := p != nil && p.HasBaseSnapshot && w.Now.Sub(p.WindowEnd) <= maxArchiveLag
 	switch {
 	case current && h == nil:
@@ -201,7 +201,7 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 		return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message + "; the archiver is still running, but cannot be updated or restarted"}
 	case current:
 		return ArchiveHealth{ArchiveCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
-	case h != nil && !w.DeploymentExists && !h.NeedsUserAction && slices.Contains(startupBlockerReasons, h.Reason):
+	case h != nil && !w.DeploymentExists && !h.NeedsUserAction && slices.Contains(transientStartupReasons, h.Reason):
 		return ArchiveHealth{ArchiveWaiting, h.Reason, h.Message}
 	case h != nil:
 		return degradedHealth(h)
@@ -217,7 +217,7 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	return ArchiveHealth{ArchiveDegraded, "Behind", "The archive is lagging: the recovery window ends at " + p.WindowEnd.UTC().Format(time.RFC3339)}
 }
 
-func degradedHealth(h *Blocker) ArchiveHealth {
+func degradedHealth(h *WaitReason) ArchiveHealth {
 	return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message}
 }
 

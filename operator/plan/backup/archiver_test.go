@@ -10,7 +10,7 @@ import (
 
 func TestNextForArchiver(t *testing.T) {
 	now := at(t, "2026-03-01T12:00:00Z")
-	missing, unavailable := &Blocker{Reason: "SecretMissing", NeedsUserAction: true}, &Blocker{Reason: "ClusterNotAvailable"}
+	missing, unavailable := &WaitReason{Reason: "SecretMissing", NeedsUserAction: true}, &WaitReason{Reason: "ClusterNotAvailable"}
 	for name, c := range map[string]struct {
 		change func(*ArchiverState)
 		action ArchiverAction
@@ -24,30 +24,30 @@ func TestNextForArchiver(t *testing.T) {
 		"then the claim":               {func(w *ArchiverState) { w.DestinationPVCMissing, w.DeploymentNeedsApply = true, true }, CreateArchivePVC, ArchiveStarting, "Starting"},
 		"then the Deployment":          {func(w *ArchiverState) { w.DeploymentNeedsApply = true }, ApplyArchiver, ArchiveStarting, "Starting"},
 		"its pod starts":               {func(w *ArchiverState) { w.Progress = nil }, "", ArchiveStarting, "Starting"},
-		"its pod does not start":       {func(w *ArchiverState) { w.Progress, w.PodProblem = nil, &Blocker{Reason: "Unschedulable"} }, "", ArchiveDegraded, "Unschedulable"},
+		"its pod does not start":       {func(w *ArchiverState) { w.Progress, w.PodProblem = nil, &WaitReason{Reason: "Unschedulable"} }, "", ArchiveDegraded, "Unschedulable"},
 		"it copies":                    {func(w *ArchiverState) { w.Progress.HasBaseSnapshot = false }, "", ArchiveStarting, "Copying"},
 		"it is 30 seconds behind":      {func(w *ArchiverState) { w.Progress.WindowEnd = now.Add(-maxArchiveLag) }, "", ArchiveCurrent, "Current"},
 		"it is further behind":         {func(w *ArchiverState) { w.Now = now.Add(time.Minute) }, "", ArchiveDegraded, "Behind"},
 		"one attempt has failed":       {func(w *ArchiverState) { w.Progress.FailureReason = "DestinationFull" }, "", ArchiveCurrent, "Current"},
 		"it has failed for a minute":   {func(w *ArchiverState) { w.Progress.FailureReason, w.Now = "DestinationFull", now.Add(time.Minute) }, "", ArchiveDegraded, "DestinationFull"},
-		"it goes on without a Secret":  {func(w *ArchiverState) { w.StartBlocker = missing }, "", ArchiveDegraded, "SecretMissing"},
-		"it outlasts a short outage":   {func(w *ArchiverState) { w.StartBlocker = unavailable }, "", ArchiveCurrent, "Current"},
+		"it goes on without a Secret":  {func(w *ArchiverState) { w.WaitReason = missing }, "", ArchiveDegraded, "SecretMissing"},
+		"it outlasts a short outage":   {func(w *ArchiverState) { w.WaitReason = unavailable }, "", ArchiveCurrent, "Current"},
 		"a stale one is updated":       {func(w *ArchiverState) { w.OutputConfigOutdated, w.DeploymentNeedsApply = true, true }, ApplyArchiver, ArchiveStarting, "Starting"},
-		"a stale one lacks its Secret": {func(w *ArchiverState) { w.OutputConfigOutdated, w.StartBlocker = true, missing }, StopArchiver, ArchiveDegraded, "SecretMissing"},
-		"a stale one in an outage":     {func(w *ArchiverState) { w.OutputConfigOutdated, w.StartBlocker = true, unavailable }, StopArchiver, ArchiveDegraded, "ClusterNotAvailable"},
+		"a stale one lacks its Secret": {func(w *ArchiverState) { w.OutputConfigOutdated, w.WaitReason = true, missing }, StopArchiver, ArchiveDegraded, "SecretMissing"},
+		"a stale one in an outage":     {func(w *ArchiverState) { w.OutputConfigOutdated, w.WaitReason = true, unavailable }, StopArchiver, ArchiveDegraded, "ClusterNotAvailable"},
 		"none starts without a Secret": {func(w *ArchiverState) {
-			*w = ArchiverState{ArchivingEnabled: true, DestinationPVCMissing: true, StartBlocker: missing}
+			*w = ArchiverState{ArchivingEnabled: true, DestinationPVCMissing: true, WaitReason: missing}
 		}, "", ArchiveDegraded, "SecretMissing"},
-		"its cluster starts": {func(w *ArchiverState) { *w = ArchiverState{ArchivingEnabled: true, StartBlocker: unavailable} }, "", ArchiveWaiting, "ClusterNotAvailable"},
+		"its cluster starts": {func(w *ArchiverState) { *w = ArchiverState{ArchivingEnabled: true, WaitReason: unavailable} }, "", ArchiveWaiting, "ClusterNotAvailable"},
 		"its keyspace starts": {func(w *ArchiverState) {
-			*w = ArchiverState{ArchivingEnabled: true, StartBlocker: &Blocker{Reason: "KeyspaceNotReady"}}
+			*w = ArchiverState{ArchivingEnabled: true, WaitReason: &WaitReason{Reason: "KeyspaceNotReady"}}
 		}, "", ArchiveWaiting, "KeyspaceNotReady"},
 		"its name is taken": {func(w *ArchiverState) {
-			*w = ArchiverState{ArchivingEnabled: true, StartBlocker: &Blocker{Reason: "NameTaken"}}
+			*w = ArchiverState{ArchivingEnabled: true, WaitReason: &WaitReason{Reason: "NameTaken"}}
 		}, "", ArchiveDegraded, "NameTaken"},
-		"an outage lasts": {func(w *ArchiverState) { w.StartBlocker, w.Now = unavailable, now.Add(time.Minute) }, "", ArchiveDegraded, "ClusterNotAvailable"},
+		"an outage lasts": {func(w *ArchiverState) { w.WaitReason, w.Now = unavailable, now.Add(time.Minute) }, "", ArchiveDegraded, "ClusterNotAvailable"},
 		"its claim is being deleted": {func(w *ArchiverState) {
-			w.StartBlocker, w.BlockerRequiresStop = &Blocker{Reason: "ClaimDeleting"}, true
+			w.WaitReason, w.MustStopArchiver = &WaitReason{Reason: "ClaimDeleting"}, true
 		}, StopArchiver, ArchiveDegraded, "ClaimDeleting"},
 		"the schedule is suspended":      {func(w *ArchiverState) { w.ScheduleSuspended = true }, StopArchiver, ArchivePaused, "Suspended"},
 		"a finalizer holds its archiver": {func(w *ArchiverState) { w.ScheduleSuspended, w.DeploymentTerminating, w.Progress = true, true, nil }, "", ArchivePaused, "Suspended"},
@@ -60,7 +60,7 @@ func TestNextForArchiver(t *testing.T) {
 		"the status outlasts the pod":     {func(w *ArchiverState) { w.ArchivingEnabled = false }, StopArchiver, ArchivePaused, "Stopping"},
 		"nobody wants changes any longer": {func(w *ArchiverState) { w.ArchivingEnabled, w.DeploymentExists = false, false }, "", ArchiveOff, ""},
 	} {
-		w := ArchiverState{Now: now, ArchivingEnabled: true, ArchiveListedInStatus: true, DeploymentExists: true, Progress: &ArchiverProgress{WindowEnd: now, HasBaseSnapshot: true}}
+		w := ArchiverState{Now: now, ArchivingEnabled: true, ArchiveRecordedInStatus: true, DeploymentExists: true, Progress: &ArchiverProgress{WindowEnd: now, HasBaseSnapshot: true}}
 		c.change(&w)
 		if action, v := NextForArchiver(w); action != c.action || v.State != c.state || v.Reason != c.reason {
 			t.Errorf("%s: got %q and %+v, want %q, %s and %s", name, action, v, c.action, c.state, c.reason)

@@ -11,7 +11,7 @@ func Next(w State) Decision {
 	case w.Deleting:
 		return planDeletion(&w)
 	case w.Outcome != "":
-		return planFinishedCleanup(&w)
+		return planFinishedBackupCleanup(&w)
 	case w.ShouldDeleteArtifact && !w.HasFinalizer:
 		return Decision{Action: AddFinalizer, Reason: "ArtifactOwned", Message: "Adding a finalizer, so that the artifact is " +
 			"deleted with the MetaStoreBackup"}
@@ -29,10 +29,10 @@ func (w *State) deadlineExceededMessage() string {
 
 // planJobStart creates the prerequisites of the backup Job, and then the Job.
 func planJobStart(w *State) Decision {
-	if h := w.StartBlocker; h != nil {
+	if h := w.WaitReason; h != nil {
 		timeout := w.ActiveDeadline
 		if h.NeedsUserAction {
-			timeout = min(timeout, w.Timeouts.MissingInputTimeout)
+			timeout = min(timeout, w.Timeouts.MissingObjectTimeout)
 		}
 		until := w.CreatedAt.Add(timeout)
 		if !w.Now.Before(until) {
@@ -127,9 +127,9 @@ func failedDecision(reason, format string, args ...any) Decision {
 	return Decision{Outcome: OutcomeFailed, Reason: reason, Message: fmt.Sprintf(format, args...), EmitWarningEvent: true}
 }
 
-// planFinishedCleanup cleans up after a backup has finished. The Job of a failed backup is kept so that its
+// planFinishedBackupCleanup cleans up after a backup has finished. The Job of a failed backup is kept so that its
 // logs can be read, unless the Job would keep retrying.
-func planFinishedCleanup(w *State) Decision {
+func planFinishedBackupCleanup(w *State) Decision {
 	if j := w.BackupJob; j != nil && !j.Terminating && (w.Outcome == OutcomeComplete || !j.finished()) {
 		return Decision{Action: RemoveBackupJob, Reason: string(w.Outcome), Message: "Deleting the backup Job, which is no longer needed"}
 	}
@@ -194,9 +194,9 @@ func planDeletion(w *State) Decision {
 				"name; delete it with metastore backup delete",
 		}
 	case w.MayHavePartialOutput, w.ttlExpired(w.DeletionRequestedAt.Add(maxClockSkew)):
-	case w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.BulkDeleteWindow)):
-		return Decision{Reason: "DeletingArtifact", Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.BulkDeleteWindow)}
-	case !w.OtherBackupRemains:
+	case w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)):
+		return Decision{Reason: "DeletingArtifact", Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)}
+	case !w.HasOtherCompleteBackup:
 		return Decision{
 			Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,
 			Message: "Keeping the artifact, because its cluster or keyspace has no other complete backup; delete it with metastore backup delete",

@@ -71,8 +71,8 @@ func formatDecision(w State, d Decision) string {
 }
 
 func TestNext(t *testing.T) {
-	missing := &Blocker{Reason: "SecretMissing", Message: "Secret a does not exist", NeedsUserAction: true}
-	quorum := &Blocker{Reason: "ClusterNotAvailable", Message: "no member answers"}
+	missing := &WaitReason{Reason: "SecretMissing", Message: "Secret a does not exist", NeedsUserAction: true}
+	quorum := &WaitReason{Reason: "ClusterNotAvailable", Message: "no member answers"}
 	ttl := 10 * time.Minute
 	for _, tc := range []struct {
 		name string
@@ -85,11 +85,11 @@ func TestNext(t *testing.T) {
 		{"makes its claim", 0, func(w *State) { w.DestinationPVCMissing = true }, "CreateClaim ClaimMissing", ""},
 		{"is to own its artifact", 0, func(w *State) { w.ShouldDeleteArtifact = true }, "AddFinalizer ArtifactOwned", ""},
 		{"owns its artifact", 0, func(w *State) { w.ShouldDeleteArtifact, w.HasFinalizer = true, true }, "CreateTake Started", ""},
-		{"waits for what is missing", time.Minute, func(w *State) { w.StartBlocker = missing }, "SecretMissing ! wake 4m0s", "Secret a does not exist"},
-		{"but not for ever", 5 * time.Minute, func(w *State) { w.StartBlocker = missing }, "Failed SecretMissing !", "Secret a does not exist; gave up after waiting 5m0s"},
-		{"nor beyond its deadline", time.Minute, func(w *State) { w.StartBlocker, w.ActiveDeadline = missing, time.Minute }, "Failed SecretMissing !", ""},
-		{"waits longer for what may pass", 6 * time.Minute, func(w *State) { w.StartBlocker = quorum }, "ClusterNotAvailable wake 54m0s", ""},
-		{"until its deadline", time.Hour, func(w *State) { w.StartBlocker = quorum }, "Failed ClusterNotAvailable !", ""},
+		{"waits for what is missing", time.Minute, func(w *State) { w.WaitReason = missing }, "SecretMissing ! wake 4m0s", "Secret a does not exist"},
+		{"but not for ever", 5 * time.Minute, func(w *State) { w.WaitReason = missing }, "Failed SecretMissing !", "Secret a does not exist; gave up after waiting 5m0s"},
+		{"nor beyond its deadline", time.Minute, func(w *State) { w.WaitReason, w.ActiveDeadline = missing, time.Minute }, "Failed SecretMissing !", ""},
+		{"waits longer for what may pass", 6 * time.Minute, func(w *State) { w.WaitReason = quorum }, "ClusterNotAvailable wake 54m0s", ""},
+		{"until its deadline", time.Hour, func(w *State) { w.WaitReason = quorum }, "Failed ClusterNotAvailable !", ""},
 		{"is too late to begin", time.Hour, nil, "Failed DeadlineExceeded !", ""},
 
 		{"runs", time.Minute, func(w *State) { w.BackupJob = job() }, "Running wake 1h0m0s", ""},
@@ -152,7 +152,7 @@ func TestNextDuringDeletion(t *testing.T) {
 			w.Outcome, w.BackupJob = OutcomeFailed, job(withResult(olderResult), withJobFailed("x"), terminating)
 		}, "DeletingArtifact wake 15m0s", ""},
 		{"of a failed one stops its Job", 0, func(w *State) { failed(w); w.BackupJob = job(withJobFailed("x")) }, "DropTake Deleting", ""},
-		{"of a failed one removes what a killed try may have left", 0, func(w *State) { failed(w); w.OtherBackupRemains = false }, "CreateDelete DeletingArtifact", ""},
+		{"of a failed one removes what a killed try may have left", 0, func(w *State) { failed(w); w.HasOtherCompleteBackup = false }, "CreateDelete DeletingArtifact", ""},
 		{"of a failed one that is complete all the same", time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(withFailure(ReasonAlreadyExists)) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
 		{"of a failed one is done", time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
 		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(withFailure("Unreachable")) }, "DropFinalizer ArtifactLeft !", "could not be deleted"},
@@ -162,24 +162,27 @@ func TestNextDuringDeletion(t *testing.T) {
 		{"just when it was complete", time.Minute, func(w *State) { w.BackupJob = job(withResult(goodResult)) }, "CreateDelete DeletingArtifact", ""},
 		{"of a complete one", 10 * time.Second, done, "CreateDelete DeletingArtifact", ""},
 		{"waits for others that are deleted by the same command", time.Second, done, "DeletingArtifact wake 9s", ""},
-		{"of all leaves their artifacts", time.Minute, func(w *State) { done(w); w.OtherBackupRemains = false }, "DropFinalizer ArtifactLeft !", "has no other complete backup"},
+		{"of all leaves their artifacts", time.Minute, func(w *State) { done(w); w.HasOtherCompleteBackup = false }, "DropFinalizer ArtifactLeft !", "has no other complete backup"},
 		{"leaves what may be another cluster's", time.Minute, func(w *State) {
 			done(w)
 			w.MayBelongToOtherCluster, w.FinishedAt, w.TTLAfterFinished = true, epoch, &ttl
 		}, "DropFinalizer ArtifactLeft !", "not from the current cluster"},
-		{"of the last one goes on once it has begun", time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.ArtifactDeleteJob = false, job() }, "DeletingArtifact wake 14m0s", ""},
+		{"of the last one goes on once it has begun", time.Minute, func(w *State) { done(w); w.HasOtherCompleteBackup, w.ArtifactDeleteJob = false, job() }, "DeletingArtifact wake 14m0s", ""},
 		{"of the last one after its time", time.Minute, func(w *State) {
 			done(w)
-			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl), &ttl
+			w.HasOtherCompleteBackup, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl), &ttl
 		}, "CreateDelete DeletingArtifact", ""},
 		{"of the last one before its time", time.Minute, func(w *State) {
 			done(w)
-			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl+1), &ttl
+			w.HasOtherCompleteBackup, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl+1), &ttl
 		}, "DropFinalizer ArtifactLeft !", ""},
-		{"of the last one by a clock that is ahead", 14 * time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.FinishedAt, w.TTLAfterFinished = false, epoch, &ttl }, "DropFinalizer ArtifactLeft !", ""},
+		{"of the last one by a clock that is ahead", 14 * time.Minute, func(w *State) {
+			done(w)
+			w.HasOtherCompleteBackup, w.FinishedAt, w.TTLAfterFinished = false, epoch, &ttl
+		}, "DropFinalizer ArtifactLeft !", ""},
 		{"of the last one by a clock that was behind", time.Minute, func(w *State) {
 			done(w)
-			w.OtherBackupRemains, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-24*time.Hour), &ttl
+			w.HasOtherCompleteBackup, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-24*time.Hour), &ttl
 		}, "DropFinalizer ArtifactLeft !", ""},
 		{"of a volume that is gone", 0, func(w *State) { done(w); w.DestinationPVCDeleted = true }, "DropFinalizer ClaimGone", ""},
 		{"goes on", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job() }, "DeletingArtifact wake 14m0s", ""},
@@ -196,7 +199,7 @@ func TestNextDuringDeletion(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := stateAtAge(tc.age)
-			w.Deleting, w.DeletionRequestedAt, w.HasFinalizer, w.ShouldDeleteArtifact, w.OtherBackupRemains = true, epoch, true, true, true
+			w.Deleting, w.DeletionRequestedAt, w.HasFinalizer, w.ShouldDeleteArtifact, w.HasOtherCompleteBackup = true, epoch, true, true, true
 			if tc.set != nil {
 				tc.set(&w)
 			}
@@ -222,8 +225,8 @@ func TestEveryBackupFinishes(t *testing.T) {
 	for name, set := range map[string]func(*State){
 		"nothing runs":          func(w *State) { w.BackupJob = job(unschedulable) },
 		"nothing ends":          func(w *State) { w.BackupJob = job() },
-		"nothing is there":      func(w *State) { w.StartBlocker = &Blocker{Reason: "X", NeedsUserAction: true} },
-		"nobody answers":        func(w *State) { w.StartBlocker = &Blocker{Reason: "X"} },
+		"nothing is there":      func(w *State) { w.WaitReason = &WaitReason{Reason: "X", NeedsUserAction: true} },
+		"nobody answers":        func(w *State) { w.WaitReason = &WaitReason{Reason: "X"} },
 		"everything is refused": func(w *State) { w.BackupJob = job(withFailure("Unreachable")) },
 	} {
 		w := stateAtAge(0)

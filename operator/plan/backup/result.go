@@ -40,7 +40,7 @@ type JobResult struct {
 	// SupportsTimeAndRevisionTarget is true if the Job's server version accepts a point-in-time recovery
 	// target with both a time and a revision. Later restore Jobs can then be pinned to the same
 	// RecoveryPoint.
-	SupportsTimeWithRevision bool
+	SupportsTimeAndRevisionTarget bool
 }
 
 func (r *JobResult) isPermanentFailure() bool {
@@ -58,10 +58,10 @@ type jobResultJSON struct {
 }
 
 type recoveryPointJSON struct {
-	Time                     time.Time `json:"time"`
-	Keyspace                 string    `json:"keyspace"`
-	Revision                 int64     `json:"revision"`
-	SupportsTimeWithRevision bool      `json:"pinnable"`
+	Time                          time.Time `json:"time"`
+	Keyspace                      string    `json:"keyspace"`
+	Revision                      int64     `json:"revision"`
+	SupportsTimeAndRevisionTarget bool      `json:"pinnable"`
 }
 
 type manifestJSON struct {
@@ -101,7 +101,7 @@ func ParseJobResult(message string) (*JobResult, error) {
 	}
 	if u := w.RecoveryPoint; u != nil {
 		r.RecoveryPoint = &v1alpha1.Moment{Time: metav1.NewMicroTime(u.Time.Truncate(time.Microsecond)), Keyspace: u.Keyspace, Revision: u.Revision}
-		r.SupportsTimeWithRevision = u.SupportsTimeWithRevision
+		r.SupportsTimeAndRevisionTarget = u.SupportsTimeAndRevisionTarget
 	}
 	return r, nil
 }

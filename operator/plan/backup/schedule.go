@@ -55,9 +55,9 @@ type ScheduledBackup struct {
 	NeededByRestore bool
 }
 
-// retentionTime returns the timestamp that the retention rules use for the backup: its scheduled time, or its
+// timestampForRetention returns the timestamp that the retention rules use for the backup: its scheduled time, or its
 // creation time for an on-demand backup.
-func (m ScheduledBackup) retentionTime() time.Time {
+func (m ScheduledBackup) timestampForRetention() time.Time {
 	if m.ScheduledAt.IsZero() {
 		return m.CreatedAt
 	}
@@ -132,13 +132,13 @@ func NextForSchedule(w ScheduleState) ScheduleDecision {
 		d.Action, d.BackupName, d.BackupUID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Retention", why
 		return d
 	}
-	return w.planGapBackup(d)
+	return w.planBackupAfterArchiveGap(d)
 }
 
 // planBackupAfterArchiveGap creates an extra backup after the change archive has missed some changes. It
 // never replaces a running backup, because gaps can occur faster than backups finish.
-func (w ScheduleState) planGapBackup(d ScheduleDecision) ScheduleDecision {
-	name := w.gapBackupName()
+func (w ScheduleState) planBackupAfterArchiveGap(d ScheduleDecision) ScheduleDecision {
+	name := w.archiveGapBackupName()
 	if name == "" || name == w.LastGapBackupName {
 		return d
 	}
@@ -191,17 +191,17 @@ func (w *ScheduleState) backupNameAt(due time.Time) string {
 	return w.Name + "-" + due.UTC().Format("200601021504")
 }
 
-// gapBackupNameInfix marks the name of a backup that was created because of a gap in the change archive:
+// archiveGapBackupNameInfix marks the name of a backup that was created because of a gap in the change archive:
 // "<schedule>-gap-<time>".
-const gapBackupNameInfix = "-gap-"
+const archiveGapBackupNameInfix = "-gap-"
 
-// gapBackupName returns the name of the backup to create after the last gap in the change archive, or "" if
+// archiveGapBackupName returns the name of the backup to create after the last gap in the change archive, or "" if
 // there was no gap.
-func (w *ScheduleState) gapBackupName() string {
+func (w *ScheduleState) archiveGapBackupName() string {
 	if w.LastArchiveGapAt.IsZero() {
 		return ""
 	}
-	return w.Name + gapBackupNameInfix + w.LastArchiveGapAt.UTC().Format("20060102150405")
+	return w.Name + archiveGapBackupNameInfix + w.LastArchiveGapAt.UTC().Format("20060102150405")
 }
 
 func shortHash(value string) string {
@@ -234,7 +234,7 @@ func (w *ScheduleState) planBackupCreation(d ScheduleDecision, name, reason, why
 // nextBackupToPrune returns the oldest backup that retention does not keep, and the reason. It returns nil if
 // there is none.
 func (w *ScheduleState) nextBackupToPrune() (*ScheduledBackup, string) {
-	complete, failedBackups := w.pastBackups(OutcomeComplete), w.pastBackups(OutcomeFailed)
+	complete, failedBackups := w.backupsNotInFuture(OutcomeComplete), w.backupsNotInFuture(OutcomeFailed)
 	if len(failedBackups) > maxFailedBackups {
 		return &failedBackups[len(failedBackups)-1], fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", maxFailedBackups)
 	}
@@ -253,8 +253,8 @@ func (w *ScheduleState) nextBackupToPrune() (*ScheduledBackup, string) {
 // backupsNotInFuture returns the backups with the given outcome, newest first. It leaves out backups with a
 // future timestamp, which come from a wrong clock. Otherwise retention would treat every new backup as older
 // than those, and prune it.
-func (w *ScheduleState) pastBackups(o Outcome) []ScheduledBackup {
-	return slices.DeleteFunc(w.backupsNewestFirst(o), func(m ScheduledBackup) bool { return m.retentionTime().After(w.Now) })
+func (w *ScheduleState) backupsNotInFuture(o Outcome) []ScheduledBackup {
+	return slices.DeleteFunc(w.backupsNewestFirst(o), func(m ScheduledBackup) bool { return m.timestampForRetention().After(w.Now) })
 }
 
 func (w *ScheduleState) backupsNewestFirst(o Outcome) []ScheduledBackup {
@@ -265,7 +265,7 @@ func (w *ScheduleState) backupsNewestFirst(o Outcome) []ScheduledBackup {
 		}
 	}
 	slices.SortFunc(out, func(a, b ScheduledBackup) int {
-		if c := b.retentionTime().Compare(a.retentionTime()); c != 0 {
+		if c := b.timestampForRetention().Compare(a.timestampForRetention()); c != 0 {
 			return c
 		}
 		return strings.Compare(b.Name, a.Name)
@@ -276,7 +276,7 @@ func (w *ScheduleState) backupsNewestFirst(o Outcome) []ScheduledBackup {
 // maxClusterIDsInRetention limits how many cluster IDs retention keeps a backup for. A cluster that is
 // recreated under the same name gets a new ID, and retention keeps the newest backup for each of the most
 // recent IDs.
-const maxRetainedClusters = 4
+const maxClusterIDsInRetention = 4
 
 // retainedBackupNames returns the names of the backups that the retention policy keeps. The complete slice
 // must be sorted newest first.
@@ -286,12 +286,12 @@ const maxRetainedClusters = 4
 func (w *ScheduleState) retainedBackupNames(complete []ScheduledBackup) map[string]bool {
 	r, keep := w.Retention, map[string]bool{}
 	last := newestPerCluster(complete)
-	for _, m := range last[:min(len(last), maxRetainedClusters)] {
+	for _, m := range last[:min(len(last), maxClusterIDsInRetention)] {
 		keep[m.Name] = true
 	}
 	// Ignore the extra backups taken after gaps in the change archive. They can be frequent, and must not
 	// cause older backups to be pruned.
-	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+gapBackupNameInfix) })
+	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+archiveGapBackupNameInfix) })
 	for _, newest := range [][]ScheduledBackup{complete, planned} {
 		for _, m := range newest[:min(len(newest), max(1, r.KeepLast, r.MinKeep))] {
 			keep[m.Name] = true
@@ -303,7 +303,7 @@ func (w *ScheduleState) retainedBackupNames(complete []ScheduledBackup) map[stri
 	}{{r.KeepDaily, w.Cron.dayKey}, {r.KeepWeekly, w.Cron.weekKey}, {r.KeepMonthly, w.Cron.monthKey}} {
 		seen := map[string]bool{}
 		for _, m := range complete {
-			period := rule.period(m.retentionTime())
+			period := rule.period(m.timestampForRetention())
 			if !seen[period] && len(seen) < rule.count {
 				seen[period] = true
 				keep[m.Name] = true
@@ -342,25 +342,25 @@ func CheckFreshness(w ScheduleState) Freshness {
 	if w.Suspended {
 		return Freshness{Reason: "Suspended", Message: fmt.Sprintf("Schedule %s is suspended", w.Name)}
 	}
-	complete := w.pastBackups(OutcomeComplete)
+	complete := w.backupsNotInFuture(OutcomeComplete)
 	due := w.Cron.LatestTimeBetween(w.CreatedAt, w.Now)
-	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && (len(complete) == 0 || complete[0].retentionTime().Before(due)) {
+	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && (len(complete) == 0 || complete[0].timestampForRetention().Before(due)) {
 		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup still has time to finish, so check the previous one
 	}
 	last := newestPerCluster(complete)
 	switch {
-	case len(last) > 1 && !last[0].retentionTime().Before(due) && w.Retention != nil:
+	case len(last) > 1 && !last[0].timestampForRetention().Before(due) && w.Retention != nil:
 		return Freshness{BackupExpected: true, UpToDate: true, Reason: ReasonClusterChanged, Message: fmt.Sprintf(
 			"Backup %s of schedule %s is complete; backup %s is the last one from before the cluster was recreated or restored, and is "+
 				"kept until you delete it",
 			last[0].Name, w.Name, last[1].Name)}
-	case len(complete) > 0 && !complete[0].retentionTime().Before(due):
+	case len(complete) > 0 && !complete[0].timestampForRetention().Before(due):
 		return Freshness{BackupExpected: true, UpToDate: true, Reason: "Current", Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
 	case due.IsZero():
 		return Freshness{Reason: "NotDueYet", Message: fmt.Sprintf("No backup of schedule %s is due yet", w.Name)}
 	}
 	c := Freshness{BackupExpected: true, Reason: "BackupMissing", Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
-	if failedBackups := w.pastBackups(OutcomeFailed); len(failedBackups) > 0 && !failedBackups[0].retentionTime().Before(due) {
+	if failedBackups := w.backupsNotInFuture(OutcomeFailed); len(failedBackups) > 0 && !failedBackups[0].timestampForRetention().Before(due) {
 		c.Reason = "BackupFailed"
 		c.Message += fmt.Sprintf("; backup %s failed: %s", failedBackups[0].Name, failedBackups[0].FailureReason)
 	}

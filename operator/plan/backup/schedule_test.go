@@ -399,7 +399,7 @@ func TestBackupsOfPreviousClustersAreBounded(t *testing.T) {
 		c.cluster = fmt.Sprint("cluster-", day)
 		c.until(fmt.Sprintf("2026-01-%02dT12:00:00Z", day))
 	}
-	if n := len(c.w.Backups); n != maxRetainedClusters {
-		t.Errorf("%d backups are kept, want %d", n, maxRetainedClusters)
+	if n := len(c.w.Backups); n != maxClusterIDsInRetention {
+		t.Errorf("%d backups are kept, want %d", n, maxClusterIDsInRetention)
 	}
 }

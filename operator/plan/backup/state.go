@@ -39,16 +39,16 @@ type State struct {
 	ShouldDeleteArtifact, HasFinalizer bool
 
 	// WaitReason explains why the backup Job cannot start yet. It is nil if the Job can start.
-	StartBlocker *Blocker
+	WaitReason *WaitReason
 	// DestinationPVCMissing is true if the destination PVC does not exist yet and the operator has to create
 	// it.
 	DestinationPVCMissing bool
 	// DestinationPVCDeleted is true if the destination PVC, and with it the artifact, no longer exists.
 	DestinationPVCDeleted bool
 
-	// OtherBackupRemains is true if the same cluster has another complete backup that is not being deleted.
+	// HasOtherCompleteBackup is true if the same cluster has another complete backup that is not being deleted.
 	// The controller sets it only before ArtifactDeleteJob is created.
-	OtherBackupRemains bool
+	HasOtherCompleteBackup bool
 	// MayBelongToOtherCluster is true if the artifact may have been written from another Kubernetes cluster.
 	// Older operator versions derived the artifact's path only from object names, so two Kubernetes clusters
 	// that share a destination could use the same path. The field is set only before ArtifactDeleteJob is
@@ -70,22 +70,22 @@ type State struct {
 
 // Timeouts holds the timeouts that are not configurable in the spec.
 type Timeouts struct {
-	// MissingInputTimeout is how long a backup waits for a missing object that its spec references, such as a
+	// MissingObjectTimeout is how long a backup waits for a missing object that its spec references, such as a
 	// Secret, before it fails.
-	MissingInputTimeout time.Duration
+	MissingObjectTimeout time.Duration
 	// ArtifactDeletionTimeout is how long the deletion of an artifact may take.
 	ArtifactDeletionTimeout time.Duration
 	// ArtifactDeletionDelay is how long the operator waits before it deletes the stored data of a deleted
 	// MetaStoreBackup. The last remaining backup's data is kept, and with "kubectl delete --all" it takes a
 	// moment to see that all the other backups are being deleted too.
-	BulkDeleteWindow time.Duration
+	ArtifactDeletionDelay time.Duration
 	// DeadlineGracePeriod is how long after its deadline a Job may take to report its failure.
 	DeadlineGracePeriod time.Duration
 }
 
 // DefaultTimeouts returns the limits used in production.
 func DefaultTimeouts() Timeouts {
-	return Timeouts{MissingInputTimeout: 5 * time.Minute, ArtifactDeletionTimeout: 15 * time.Minute, BulkDeleteWindow: 10 * time.Second, DeadlineGracePeriod: time.Minute}
+	return Timeouts{MissingObjectTimeout: 5 * time.Minute, ArtifactDeletionTimeout: 15 * time.Minute, ArtifactDeletionDelay: 10 * time.Second, DeadlineGracePeriod: time.Minute}
 }
 
 // Outcome is the result of a finished backup. It is empty while the backup is unfinished.
@@ -98,7 +98,7 @@ const (
 
 // WaitReason explains why a backup Job or an archiver cannot start yet, for example because a Secret is
 // missing.
-type Blocker struct {
+type WaitReason struct {
 	Reason, Message string
 	// NeedsUserAction is true if an object that the spec references is missing, and only the user can create
 	// it. Other problems may resolve themselves before the backup's deadline.

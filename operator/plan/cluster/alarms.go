@@ -110,7 +110,7 @@ func planNoSpaceRecovery(w *State) *Decision {
 		return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
 	}
 	for _, m := range full {
-		if !m.HistoryCompacted && !w.inSpaceReclaimPhase(reasonCompactingHistory, reasonDefragPending, reasonDefragmenting) {
+		if !m.HistoryCompacted && !w.isInNoSpaceRecoveryPhase(reasonCompactingHistory, reasonDefragPending, reasonDefragmenting) {
 			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), reasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
 				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
 			d.ReasonIfStepFails = "CompactionFailed" // keeps the next reconcile from assuming that the compaction succeeded
@@ -125,7 +125,7 @@ func planNoSpaceRecovery(w *State) *Decision {
 	}
 	for _, m := range full {
 		if m.usedBytesNearQuota() {
-			return w.raiseQuota(m)
+			return w.planQuotaIncrease(m)
 		}
 	}
 	return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
@@ -139,7 +139,7 @@ const (
 	reasonDefragmenting     = "GivingBack"
 )
 
-func (w *State) inSpaceReclaimPhase(reasons ...string) bool {
+func (w *State) isInNoSpaceRecoveryPhase(reasons ...string) bool {
 	return w.CurrentOperation.Type == opReclaimSpace && slices.Contains(reasons, w.CurrentOperation.Reason)
 }
 
@@ -162,7 +162,7 @@ func (w *State) defragmentNextMember(full []Member) *Decision {
 	if (o.Type == opReclaimSpace || o.Type == opGrowStorage) && o.Reason == ReasonNoSpace {
 		return nil // earlier reconciles have already compacted and defragmented, without freeing enough space
 	}
-	pending, started := w.inSpaceReclaimPhase(reasonDefragPending), w.inSpaceReclaimPhase(reasonDefragmenting)
+	pending, started := w.isInNoSpaceRecoveryPhase(reasonDefragPending), w.isInNoSpaceRecoveryPhase(reasonDefragmenting)
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
 	if pending {
 		until = o.StartedAt.Add(w.Limits.DefragmentTimeout)
@@ -207,7 +207,7 @@ func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 // planQuotaIncrease handles a member whose data exceeds its quota even after compaction and defragmentation.
 // If the spec allows automatic volume expansion, it expands the volumes, which raises the quota. Otherwise it
 // asks the user to act.
-func (w *State) raiseQuota(m Member) *Decision {
+func (w *State) planQuotaIncrease(m Member) *Decision {
 	if next := w.nextAutoGrowBytes(); next > 0 && w.Spec.QuotaScalesWithVolume {
 		return w.expandVolumesTo(m.Ordinal, next, ReasonNoSpace)
 	}

@@ -21,9 +21,9 @@ type AuthState struct {
 
 // reportCredentialProblems reports problems with the root password. It does not block later planning stages,
 // which keep working as long as the members accept the operator's credentials.
-func reportCredentialProblems(w *State, blocked *[]BlockingProblem) *stageResult {
+func reportCredentialProblems(w *State, blocked *[]SpecProblem) *stageResult {
 	if w.Auth.ProblemMessage != "" {
-		*blocked = append(*blocked, BlockingProblem{Reason: w.Auth.ProblemReason, Message: w.Auth.ProblemMessage})
+		*blocked = append(*blocked, SpecProblem{Reason: w.Auth.ProblemReason, Message: w.Auth.ProblemMessage})
 	}
 	return nil
 }

@@ -15,9 +15,9 @@ type RequiredBackup struct {
 	// MissingRevisionCount is the number of revisions that were written to the default keyspace after the
 	// backup was taken.
 	MissingRevisionCount int64
-	// MayMissOtherWrites is true if non-default keyspaces or the auth users may have changed since the backup
+	// MayMissKeyspaceOrAuthWrites is true if non-default keyspaces or the auth users may have changed since the backup
 	// was taken.
-	MayMissOtherWrites bool
+	MayMissKeyspaceOrAuthWrites bool
 	// CompletedAt is when the backup completed, or zero if it has not.
 	CompletedAt time.Time
 	// IsLastAttempt is true if the operator has reached its limit for retaking this backup, and will not
@@ -37,7 +37,7 @@ const (
 
 // HasAllWrites reports whether a complete backup contains every write to the cluster.
 func (b *RequiredBackup) HasAllWrites() bool {
-	return b.MissingRevisionCount == 0 && !b.MayMissOtherWrites
+	return b.MissingRevisionCount == 0 && !b.MayMissKeyspaceOrAuthWrites
 }
 
 func (b *RequiredBackup) describeMissingWrites() string {
@@ -51,7 +51,7 @@ func (b *RequiredBackup) describeMissingWrites() string {
 // keyspace needs a final backup, and removes it otherwise. The finalizer must be in place before the cluster
 // is deleted. What happens to the volumes is decided by the spec at the time of deletion.
 func planClusterFinalizer(w *State) *Decision {
-	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumesWithCluster || w.KeyspaceBackups.requireFinalizer(w.HasFinalizer)
+	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumesWithCluster || w.KeyspaceBackups.needsFinalizer(w.HasFinalizer)
 	for _, v := range w.VolumesByOrdinal {
 		desired = desired || v.OwnedByCluster // a PVC that an older operator version marked as owned also needs the cluster's finalizer
 	}
@@ -62,7 +62,7 @@ func planClusterFinalizer(w *State) *Decision {
 		return stepDecision(opReconcileObjects, -1, newStep(RemoveClusterFinalizer, -1), "DeletionPolicy", "removing the cluster's finalizer because the volumes are retained on deletion")
 	case w.Spec.BackupThenDelete:
 		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that the cluster is backed up before deletion")
-	case w.KeyspaceBackups.requireFinalizer(false):
+	case w.KeyspaceBackups.needsFinalizer(false):
 		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that cluster deletion waits for the "+
 			"final backups of its keyspaces")
 	}
@@ -78,7 +78,7 @@ func planPVCFinalizers(w *State) *Decision {
 		switch v := w.VolumesByOrdinal[ordinal]; {
 		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.podHoldsLastDataCopy(ordinal):
 			return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), "VolumeGivenUp", "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
-		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.requireFinalizer(v.HasFinalizer)):
+		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.needsFinalizer(v.HasFinalizer)):
 			continue
 		case v.HasFinalizer:
 			return w.removePVCFinalizer(ordinal)

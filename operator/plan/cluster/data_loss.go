@@ -20,26 +20,26 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	if loss == "" {
 		return d
 	}
-	limit, yields := time.Duration(0), yieldAlways
+	limit, yields := time.Duration(0), runLaterStages
 	if _, anyUnhealthy := w.firstUnhealthyMember(-1); anyUnhealthy {
 		limit = w.Limits.MemberStartTimeout // allow time for the unhealthy member to recover, which may make the step safe
 	}
 	if w.Deleting || d.Operation == opRestore || d.Operation == opRecoverQuorum || w.StatefulSet == nil {
-		yields = yieldNever
+		yields = blockLaterStages
 	}
-	return &stageResult{Decision: *w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, d.Reason, "%s", loss), yieldPolicy: yields}
+	return &stageResult{Decision: *w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, d.Reason, "%s", loss), laterStagePolicy: yields}
 }
 
 // reportDataAtRisk reports members whose PVC was deleted and whose data has too few other copies. A PVC
 // deletion cannot be undone, but it takes effect only when the pod terminates, so users must be warned before
 // they restart anything.
-func reportDataAtRisk(w *State, blocked *[]BlockingProblem) *stageResult {
+func reportDataAtRisk(w *State, blocked *[]SpecProblem) *stageResult {
 	if w.PreviousClusterObjectName != "" {
 		return nil // the PVCs belong to a deleted cluster with the same name, so their deletion is expected
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if loss := w.checkDataLoss(newStep(DeletePod, ordinal)); loss != "" {
-			*blocked = append(*blocked, BlockingProblem{Reason: ReasonDataAtRisk, Message: loss, BlocksProgress: true})
+			*blocked = append(*blocked, SpecProblem{Reason: ReasonDataAtRisk, Message: loss, IsLikelyRootCause: true})
 		}
 	}
 	return nil
@@ -114,7 +114,7 @@ func (w *State) ordinalsLosingData(s Step) []int {
 	case ApplyStatefulSet:
 		pods = slices.DeleteFunc(sortedOrdinals(w.PodsByOrdinal), func(ordinal int) bool { return ordinal < s.Replicas })
 	}
-	return slices.DeleteFunc(pods, func(ordinal int) bool { return !w.pvcDeleted(ordinal) || w.dataUnusableForRollback(ordinal) })
+	return slices.DeleteFunc(pods, func(ordinal int) bool { return !w.pvcDeleted(ordinal) || w.isDataBrokenDuringRestore(ordinal) })
 }
 
 // pvcDeleted reports whether the PVC of an ordinal has been deleted. The data then survives only until the
@@ -184,10 +184,10 @@ func (w *State) explainDataLoss(s Step, ordinal, confirmed, others int) string {
 	return fmt.Sprintf("%s; too few other members have the data: set spec.replicas to %d, and change it back once the member has a new volume", summary, others+3-others%2)
 }
 
-// DropOtherClusterResponses discards the membership and alarms if they came from members of another cluster.
+// DiscardResponsesFromOtherClusters discards the membership and alarms if they came from members of another cluster.
 // That can happen briefly after Kubernetes reassigns a pod's IP address to another pod.
-func (w *State) DropOtherClusterResponses() {
-	if !w.MembershipKnown || w.runsRestoredData() || w.ClusterID == w.StatusClusterID {
+func (w *State) DiscardResponsesFromOtherClusters() {
+	if !w.MembershipKnown || w.isRestoredMemberStartingOrServing() || w.ClusterID == w.StatusClusterID {
 		return
 	}
 	recorded := false
@@ -198,6 +198,6 @@ func (w *State) DropOtherClusterResponses() {
 		recorded = recorded || v.ClusterID != 0
 	}
 	if recorded {
-		w.OtherClusterResponded, w.MembershipKnown, w.Members, w.Alarms = true, false, nil, nil
+		w.ClusterIDMismatchDetected, w.MembershipKnown, w.Members, w.Alarms = true, false, nil, nil
 	}
 }

@@ -52,7 +52,7 @@ type simulator struct {
 	recoveries  int
 	// faultsStopped is true once no more faults are injected and no foreign cluster responds.
 	faultsStopped bool
-	last          ReportedOperation
+	last          OperationStatus
 	log           []string
 }
 
@@ -289,7 +289,7 @@ func (r *simulator) observe() State {
 }
 
 func (r *simulator) observeRecovery(w *State) {
-	w.QuorumRecoveryApproved, w.ConfiguredRecoveryID = r.approved, r.settings
+	w.QuorumRecoveryApproved, w.RecoveryIDInConfigMap = r.approved, r.settings
 	for _, m := range r.members {
 		if d := r.disks[m.Ordinal]; !m.IsLearner && r.serves(m.Ordinal) && (d.MemberID == 0 || d.MemberID == m.ID) {
 			w.SurvivorsByOrdinal[m.Ordinal] = SurvivorRaftState{MemberID: m.ID, LastLogTerm: 1, LastLogIndex: uint64(d.index), CommitIndex: uint64(d.index)}
@@ -403,14 +403,14 @@ func TestNeverLosesTheLastCopy(t *testing.T) {
 		var d Decision
 		for range 300 {
 			r.tick(t)
-			if slices.ContainsFunc(d.BlockingProblems, func(b BlockingProblem) bool { return b.Reason == ReasonUnmanagedMember }) {
+			if slices.ContainsFunc(d.SpecProblems, func(b SpecProblem) bool { return b.Reason == ReasonUnmanagedMember }) {
 				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // the user removes unmanaged members, as the condition message advises
 			}
-			if d = r.reconcile(t, seed, &old); d.Reason == ReasonFullyReconciled && len(d.BlockingProblems) == 0 {
+			if d = r.reconcile(t, seed, &old); d.Reason == ReasonFullyReconciled && len(d.SpecProblems) == 0 {
 				break
 			}
 		}
-		if d.Reason != ReasonFullyReconciled || len(d.BlockingProblems) > 0 || r.copies() < 4 {
+		if d.Reason != ReasonFullyReconciled || len(d.SpecProblems) > 0 || r.copies() < 4 {
 			r.logHistory(t)
 			t.Fatalf("seed %d: it does not get well: %+v", seed, d)
 		}
@@ -445,7 +445,7 @@ func (r *simulator) reconcile(t *testing.T, seed uint64, old *State) Decision {
 		d = Next(w)
 	}
 	if last := r.last; last.Type != d.Operation || last.MemberOrdinal != d.MemberOrdinal || last.Reason != d.Reason {
-		r.last = ReportedOperation{Type: d.Operation, MemberOrdinal: d.MemberOrdinal, Reason: d.Reason, StartedAt: r.now}
+		r.last = OperationStatus{Type: d.Operation, MemberOrdinal: d.MemberOrdinal, Reason: d.Reason, StartedAt: r.now}
 	}
 	if d.Step.Action == NoAction {
 		return d

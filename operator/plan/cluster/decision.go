@@ -186,19 +186,19 @@ type Decision struct {
 	WaitDeadline time.Time
 	// SpecProblems lists the parts of the spec that cannot be applied. They are reported in the status, and
 	// Step is executed regardless.
-	BlockingProblems []BlockingProblem
+	SpecProblems []SpecProblem
 }
 
 // SpecProblem describes why a part of the spec cannot be applied, such as a missing storage class. Message
 // tells the user how to fix it.
-type BlockingProblem struct {
+type SpecProblem struct {
 	Reason, Message string
 	// IsLikelyRootCause is true if this problem can explain why the operator is stuck, for example on a pod
 	// that does not start. The Stalled condition then reports this problem instead of the overdue wait.
-	BlocksProgress bool
+	IsLikelyRootCause bool
 	// GracePeriodEnd is the time after which the problem makes the cluster Stalled. If it is zero, the
 	// cluster is reported as Stalled immediately.
-	ToleratedUntil time.Time
+	GracePeriodEnd time.Time
 }
 
 // IsWaiting reports whether the decision is to wait.
@@ -239,7 +239,7 @@ const (
 	ReasonPodCannotStart       = "PodRefused"
 	ReasonPodCreateRejected    = "PodForbidden"
 	ReasonObjectNameConflict   = "NameTaken"
-	ReasonObjectKeepsReverting = "ObjectContested"
+	ReasonObjectUpdateConflict = "ObjectContested"
 	ReasonMemberStarting       = "MemberStarting"
 	ReasonMemberUnhealthy      = "MemberUnhealthy"
 	ReasonCertificatesMissing  = "CertificatesMissing"

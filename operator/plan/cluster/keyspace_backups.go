@@ -28,8 +28,8 @@ type KeyspaceBackups struct {
 // needsFinalizer reports whether the cluster or a PVC needs a finalizer, so that it is not deleted before the
 // keyspaces have taken their final backups. If the keyspaces could not be listed, an existing finalizer
 // (hasFinalizer) is kept.
-func (k *KeyspaceBackups) requireFinalizer(has bool) bool {
-	return len(k.DeletingKeyspaces)+len(k.LiveKeyspaces) > 0 || k.ListError != "" && has
+func (k *KeyspaceBackups) needsFinalizer(hasFinalizer bool) bool {
+	return len(k.DeletingKeyspaces)+len(k.LiveKeyspaces) > 0 || k.ListError != "" && hasFinalizer
 }
 
 // awaitKeyspaceBackups delays the deletion of a cluster while its keyspaces take their final backups, and
@@ -40,7 +40,7 @@ func (k *KeyspaceBackups) requireFinalizer(has bool) bool {
 func (w *State) awaitKeyspaceBackups() *Decision {
 	const skip = "to delete the cluster without these backups, remove its spec.keyspaces"
 	k := &w.KeyspaceBackups
-	if !w.Bootstrapped || !k.requireFinalizer(true) {
+	if !w.Bootstrapped || !k.needsFinalizer(true) {
 		return nil
 	}
 	all := slices.Concat(k.DeletingKeyspaces, k.LiveKeyspaces)

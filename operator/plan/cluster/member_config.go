@@ -22,13 +22,13 @@ type MemberConfig struct {
 // the caller should keep the existing configuration, and use the returned one only if none exists.
 func MemberConfigs(w State) (configs []MemberConfig, ok bool) {
 	switch {
-	case w.runsRestoredData() && !w.MembershipKnown:
-		return []MemberConfig{w.configAsOnlyMember(MemberConfig{Ordinal: firstMemberOrdinal})}, true
+	case w.isRestoredMemberStartingOrServing() && !w.MembershipKnown:
+		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: firstMemberOrdinal})}, true
 	case w.ActiveRecovery != nil && !w.MembershipKnown:
 		s := w.ActiveRecovery.SurvivorOrdinal
-		return []MemberConfig{w.configAsOnlyMember(MemberConfig{Ordinal: s, QuorumRecoveryID: w.ActiveRecovery.ID})}, true
+		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: s, QuorumRecoveryID: w.ActiveRecovery.ID})}, true
 	case !w.Bootstrapped:
-		return []MemberConfig{w.configAsOnlyMember(MemberConfig{Ordinal: 0, BootstrapNewCluster: true})}, true
+		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: 0, BootstrapNewCluster: true})}, true
 	case !w.MembershipKnown:
 		peers := make([]int, w.inferredReplicas())
 		for i := range peers {
@@ -55,7 +55,7 @@ func MemberConfigs(w State) (configs []MemberConfig, ok bool) {
 }
 
 // singleMemberConfig returns the startup configuration c, with the member itself as the only peer.
-func (w *State) configAsOnlyMember(c MemberConfig) MemberConfig {
+func (w *State) singleMemberConfig(c MemberConfig) MemberConfig {
 	c.PeerOrdinals = []int{c.Ordinal}
 	if wantPeerTLS(w) {
 		c.TLSPeerOrdinals = c.PeerOrdinals
@@ -76,7 +76,7 @@ func memberConfigsForPeers(peers, tlsPeers []int) []MemberConfig {
 // restored data, the other pods and PVCs predate the restore and are ignored.
 func (w *State) inferredReplicas() int {
 	n := 1
-	if w.runsRestoredData() {
+	if w.isRestoredMemberStartingOrServing() {
 		return n
 	}
 	if w.StatefulSet != nil {

@@ -8,7 +8,7 @@ import "metastore.io/metastore/api/v1alpha1"
 // Any other vacant ordinal belonged to a member that was removed for replacement. Its PVC is deleted first,
 // then its pod, and only then is a new member added. Otherwise the old pod could join as the new member with
 // a volume that is about to be deleted.
-func planOrdinalsWithoutMember(w *State) *Decision {
+func planVacantOrdinals(w *State) *Decision {
 	highest := w.StatefulSet.Replicas - 1
 	if _, ok := w.memberAt(highest); !ok && highest >= w.Spec.Replicas && highest > 0 {
 		return stepDecision(opScaleIn, highest, applyStatefulSetStep(highest), "MemberRemoved", "member %d was removed from the cluster; deleting its pod", highest)
@@ -75,7 +75,7 @@ func planMemberIDRecording(w *State) *Decision {
 	for _, m := range w.Members {
 		v, ok := w.VolumesByOrdinal[m.Ordinal]
 		same := v.MemberID == m.ID && v.ClusterID == w.ClusterID
-		if !ok || !m.Responsive || v.Terminating || same && v.UsesPeerTLS == m.UsesPeerTLS && !v.ClusterTokenDiffers && !v.LacksCompletedRequestIDs {
+		if !ok || !m.Responsive || v.Terminating || same && v.UsesPeerTLS == m.UsesPeerTLS && !v.ClusterTokenDiffers && !v.RestoreHistoryIncomplete {
 			continue
 		}
 		s := newStep(RecordMemberIDOnPVC, m.Ordinal)
@@ -106,13 +106,13 @@ func (w *State) learnerOperation(ordinal int) v1alpha1.OperationType {
 func planLearnerPromotion(w *State) *Decision {
 	for _, m := range w.Members {
 		if m.IsLearner && m.Ordinal >= 0 {
-			return w.advanceLearner(m)
+			return w.planLearnerStep(m)
 		}
 	}
 	return nil
 }
 
-func (w *State) advanceLearner(m Member) *Decision {
+func (w *State) planLearnerStep(m Member) *Decision {
 	op := w.learnerOperation(m.Ordinal)
 	p, hasPod := w.PodsByOrdinal[m.Ordinal]
 	v, hasVolume := w.VolumesByOrdinal[m.Ordinal]
@@ -156,7 +156,7 @@ func (w *State) replaceLearner(op v1alpha1.OperationType, m Member, reason strin
 	if w.Spec.Repair.ManualOnly {
 		return w.waitWithTimeout(op, m.Ordinal, 0, reason, "%s; %s", describeMemberFailure(m.Ordinal, reason), manualRepairAdvice)
 	}
-	until := p.ReadyChangedAt.Add(w.repairGracePeriodFor(reason))
+	until := p.ReadyChangedAt.Add(w.repairGracePeriodForReason(reason))
 	if earliest := v.CreatedAt.Add(w.Limits.MinRepairInterval); earliest.After(until) {
 		until = earliest
 	}

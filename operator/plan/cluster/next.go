@@ -6,9 +6,9 @@ import "time"
 // order and returns the first decision, unless its step would lose data. Some stages are skipped once their
 // wait is overdue, so that one broken member does not block work on the others.
 func Next(w State) Decision {
-	w.DropOtherClusterResponses()
+	w.DiscardResponsesFromOtherClusters()
 	w.postponeOfflineExpansion()
-	var blocked []BlockingProblem
+	var blocked []SpecProblem
 	var fallback *Decision
 	for _, stage := range planningStages {
 		d := stage(&w, &blocked)
@@ -22,7 +22,7 @@ func Next(w State) Decision {
 				fallback = &d.Decision
 			}
 		default:
-			d.BlockingProblems = blocked
+			d.SpecProblems = blocked
 			return d.Decision
 		}
 	}
@@ -30,7 +30,7 @@ func Next(w State) Decision {
 		fallback = stepDecision(opNone, -1, newStep(NoAction, -1), ReasonFullyReconciled,
 			"the cluster is fully reconciled")
 	}
-	fallback.BlockingProblems = blocked
+	fallback.SpecProblems = blocked
 	return *fallback
 }
 
@@ -39,22 +39,22 @@ func Next(w State) Decision {
 // deadline, or always.
 type stageResult struct {
 	Decision
-	yieldPolicy stageYieldPolicy
+	laterStagePolicy laterStagePolicy
 }
 
-type stageYieldPolicy int
+type laterStagePolicy int
 
 const (
-	yieldNever stageYieldPolicy = iota
-	yieldAfterDeadline
-	yieldAlways
+	blockLaterStages laterStagePolicy = iota
+	runLaterStagesAfterDeadline
+	runLaterStages
 )
 
 func (v *stageResult) allowsLaterStagesAt(now time.Time) bool {
-	return v.IsWaiting() && (v.yieldPolicy == yieldAlways || v.yieldPolicy == yieldAfterDeadline && v.IsWaitOverdue(now))
+	return v.IsWaiting() && (v.laterStagePolicy == runLaterStages || v.laterStagePolicy == runLaterStagesAfterDeadline && v.IsWaitOverdue(now))
 }
 
-type planningStage func(w *State, blocked *[]BlockingProblem) *stageResult
+type planningStage func(w *State, blocked *[]SpecProblem) *stageResult
 
 // planningStages lists the stages of Next in priority order. The stages before awaitQuorum do not need any
 // member to respond. So even while the cluster is down, the operator can expand a full volume, replace pods
@@ -74,7 +74,7 @@ var planningStages = []planningStage{
 	blockingStage(planOwnedObjectUpdates),
 	reportCertificateProblems,
 	reportCredentialProblems,
-	reportExternalProblems,
+	reportPodAndPVCProblems,
 	blockingStage(planStatefulSet),
 	planVolumeExpansion,
 	blockingStage(planUnboundPVCDeletion),
@@ -86,30 +86,32 @@ var planningStages = []planningStage{
 	blockingStage(haltIfSpecInvalid),
 	reportUnmanagedMembers,
 	blockingStage(planMemberIDRecording),
-	yieldingStage(yieldAfterDeadline, planPeerURLCorrection),
+	stageWithPolicy(runLaterStagesAfterDeadline, planPeerURLCorrection),
 	blockingStage(planCorruptMemberRemoval),
-	yieldingStage(yieldAfterDeadline, planNoSpaceRecovery),
-	blockingStage(planOrdinalsWithoutMember),
+	stageWithPolicy(runLaterStagesAfterDeadline, planNoSpaceRecovery),
+	blockingStage(planVacantOrdinals),
 	blockingStage(planRemovedMemberPVCCleanup),
 	blockingStage(planAuthChanges),
-	yieldingStage(yieldAfterDeadline, planLearnerPromotion),
-	yieldingStage(yieldAlways, planVoterReplacement),
-	yieldingStage(yieldAlways, planDeletedPVCReplacement),
+	stageWithPolicy(runLaterStagesAfterDeadline, planLearnerPromotion),
+	stageWithPolicy(runLaterStages, planVoterReplacement),
+	stageWithPolicy(runLaterStages, planDeletedPVCReplacement),
 	blockingStage(planPeerURLSchemeChange),
 	blockingStage(planRollingUpdate),
 	blockingStage(planScaling),
 	planStorageClassChange,
-	yieldingStage(yieldAlways, reportUnhealthyMember),
+	stageWithPolicy(runLaterStages, reportUnhealthyMember),
 }
 
 // blockingStage wraps f as a planning stage. While f returns a decision to wait, no lower-priority stage
 // runs.
-func blockingStage(f func(*State) *Decision) planningStage { return yieldingStage(yieldNever, f) }
+func blockingStage(f func(*State) *Decision) planningStage {
+	return stageWithPolicy(blockLaterStages, f)
+}
 
-func yieldingStage(y stageYieldPolicy, f func(*State) *Decision) planningStage {
-	return func(w *State, _ *[]BlockingProblem) *stageResult {
+func stageWithPolicy(y laterStagePolicy, f func(*State) *Decision) planningStage {
+	return func(w *State, _ *[]SpecProblem) *stageResult {
 		if d := f(w); d != nil {
-			return &stageResult{Decision: *d, yieldPolicy: y}
+			return &stageResult{Decision: *d, laterStagePolicy: y}
 		}
 		return nil
 	}

@@ -112,7 +112,7 @@ func applyStatefulSetStep(replicas int) Step {
 //
 // Changing the template requires recreating the StatefulSet. That is deferred while a new StatefulSet could
 // not be created, because lost pods must still be replaced.
-func planVolumeExpansion(w *State, blocked *[]BlockingProblem) *stageResult {
+func planVolumeExpansion(w *State, blocked *[]SpecProblem) *stageResult {
 	stuck := false
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		v := w.VolumesByOrdinal[ordinal]
@@ -128,7 +128,7 @@ func planVolumeExpansion(w *State, blocked *[]BlockingProblem) *stageResult {
 		stuck = stuck || !v.StorageClassDiffers // a volume with the wrong storage class will be replaced, so it need not be expanded
 	}
 	if stuck {
-		*blocked = append(*blocked, BlockingProblem{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
+		*blocked = append(*blocked, SpecProblem{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
 			"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
 			"supports it, or migrate to another class (spec.storage.storageClassName)"})
 		return nil

@@ -117,7 +117,7 @@ func (w *State) shouldKeepOldPod(old Pod) bool {
 		switch {
 		case !ok, p.Terminating && !p.NodeUnreachable && !p.NodeDeleted:
 			return true
-		case p.Terminating, w.isPodOutdated(p), dataFailureReason(p, w.VolumesByOrdinal[ordinal]) != "", startupBlockerReason(p) != "":
+		case p.Terminating, w.isPodOutdated(p), dataFailureReason(p, w.VolumesByOrdinal[ordinal]) != "", startFailureReason(p) != "":
 		case p.Unschedulable:
 			if old.Running || p.ViolatesTopologySpread {
 				return true

@@ -15,6 +15,6 @@ func (w *State) PostponeRejectedStep(d Decision, rejection string) Decision {
 	}
 	postponed := w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, ReasonChangePostponed,
 		"%s; waiting for the members to accept the change (%s)", d.Message, rejection)
-	postponed.BlockingProblems = d.BlockingProblems
+	postponed.SpecProblems = d.SpecProblems
 	return *postponed
 }

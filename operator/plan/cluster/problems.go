@@ -22,24 +22,24 @@ func awaitPreviousClusterCleanup(w *State) *Decision {
 
 // reportPodAndPVCProblems reports problems that only the user can fix: a missing storage class, and pods that
 // cannot be created or started. It does not block later planning stages.
-func reportExternalProblems(w *State, blocked *[]BlockingProblem) *stageResult {
+func reportPodAndPVCProblems(w *State, blocked *[]SpecProblem) *stageResult {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		if v := w.VolumesByOrdinal[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {
-			*blocked = append(*blocked, BlockingProblem{Reason: ReasonStorageClassMissing, Message: v.StorageClassError, BlocksProgress: true})
+			*blocked = append(*blocked, SpecProblem{Reason: ReasonStorageClassMissing, Message: v.StorageClassError, IsLikelyRootCause: true})
 			break // report it only once, because all PVCs request the same storage class
 		}
 	}
 	if w.StatefulSet != nil && w.StatefulSet.PodCreateError != "" {
-		*blocked = append(*blocked, BlockingProblem{Reason: ReasonPodCreateRejected, Message: w.StatefulSet.PodCreateError, BlocksProgress: true})
+		*blocked = append(*blocked, SpecProblem{Reason: ReasonPodCreateRejected, Message: w.StatefulSet.PodCreateError, IsLikelyRootCause: true})
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if p := w.PodsByOrdinal[ordinal]; p.StartError != "" && !p.Terminating {
-			*blocked = append(*blocked, BlockingProblem{Reason: ReasonPodCannotStart, Message: p.StartError, BlocksProgress: true})
+			*blocked = append(*blocked, SpecProblem{Reason: ReasonPodCannotStart, Message: p.StartError, IsLikelyRootCause: true})
 			break
 		}
 	}
-	for _, message := range w.RevertedObjectMessages {
-		*blocked = append(*blocked, BlockingProblem{Reason: ReasonObjectKeepsReverting, Message: message})
+	for _, message := range w.ObjectConflictMessages {
+		*blocked = append(*blocked, SpecProblem{Reason: ReasonObjectUpdateConflict, Message: message})
 	}
 	return nil
 }

@@ -11,12 +11,12 @@ func awaitQuorum(w *State) *Decision {
 	if w.MembershipKnown {
 		return nil
 	}
-	if w.OtherClusterResponded {
+	if w.ClusterIDMismatchDetected {
 		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, ReasonClusterIDMismatch,
 			"no changes are made because the responding members belong to cluster %x, but the volumes belong to a different cluster; "+
 				"check what the members' DNS names resolve to, or remove the annotation %s from the PVCs if you replaced the data yourself", w.ClusterID, AnnotationClusterID)
 	}
-	if w.runsRestoredData() {
+	if w.isRestoredMemberStartingOrServing() {
 		return w.awaitRestoredMember()
 	}
 	if !w.Bootstrapped {
@@ -41,7 +41,7 @@ func awaitQuorum(w *State) *Decision {
 			"%d pods are ready, but the operator cannot reach any member, so no changes are made; check that the operator can connect to the client port", ready)
 	}
 	return w.waitWithTimeout(opAwaitQuorum, -1, w.Limits.MemberStartTimeout, ReasonQuorumLost,
-		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas, w.usedApprovalMessageSuffix())
+		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas, w.staleRecoveryApprovalHint())
 }
 
 // awaitFirstMember waits for the first member of a new cluster to serve.
@@ -55,7 +55,7 @@ func (w *State) awaitFirstMember() *Decision {
 		return w.waitWithTimeout(opBootstrap, 0, 0, cause, "%s; this cluster was never bootstrapped: if the data on that volume is "+
 			"not needed, delete its PVC and then its pod", describeMemberFailure(0, cause))
 	}
-	if cause := startupBlockerReason(p); cause != "" {
+	if cause := startFailureReason(p); cause != "" {
 		return w.waitWithTimeout(opBootstrap, 0, w.Limits.MemberStartTimeout, cause, "%s", describeMemberFailure(0, cause))
 	}
 	return waitDecision(opBootstrap, 0, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting,
@@ -76,10 +76,10 @@ func (p Pod) statusMessageSuffix() string {
 
 // reportUnmanagedMembers reports members that the operator did not add. They are never removed and keep their
 // vote. The cluster is not scaled while one exists, because the operator cannot tell whether it is healthy.
-func reportUnmanagedMembers(w *State, blocked *[]BlockingProblem) *stageResult {
+func reportUnmanagedMembers(w *State, blocked *[]SpecProblem) *stageResult {
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {
-			*blocked = append(*blocked, BlockingProblem{Reason: ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
+			*blocked = append(*blocked, SpecProblem{Reason: ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
 				"any of its pods; remove it with etcdctl member remove if it is not needed"})
 			break
 		}

@@ -149,7 +149,7 @@ func (e RaftLogPosition) compare(o RaftLogPosition) int {
 }
 
 // laggingGroupIDs returns the sorted IDs of the Raft groups in which another candidate has newer entries.
-// Members that run an older version are compared only in group 1; see membersNotReportingGroupLogs.
+// Members that run an older version are compared only in group 1; see membersWithoutPerGroupLogInfo.
 func (s SurvivorRaftState) laggingGroupIDs(all []RecoveryCandidate) []int {
 	behind := map[int]bool{}
 	for _, o := range all {
@@ -165,9 +165,9 @@ func (s SurvivorRaftState) laggingGroupIDs(all []RecoveryCandidate) []int {
 	return slices.Sorted(maps.Keys(behind))
 }
 
-// membersNotReportingGroupLogs returns the ordinals of the surviving members that run an older version and
+// membersWithoutPerGroupLogInfo returns the ordinals of the surviving members that run an older version and
 // report their log position only for Raft group 1. It returns nil if the cluster has only one group.
-func membersNotReportingGroupLogs(all []RecoveryCandidate) (unreported []int) {
+func membersWithoutPerGroupLogInfo(all []RecoveryCandidate) (unreported []int) {
 	hasOtherGroups := false
 	for _, c := range all {
 		hasOtherGroups = hasOtherGroups || len(c.LastEntryByGroupID) > 0
@@ -205,7 +205,7 @@ func (w *State) beginQuorumRecovery() *Decision {
 	if len(behind) > 0 {
 		summary += fmt.Sprintf("; however, other members have newer writes in Raft groups %v, which would be lost", behind)
 	}
-	unreported := membersNotReportingGroupLogs(all)
+	unreported := membersWithoutPerGroupLogInfo(all)
 	if len(unreported) > 0 {
 		summary += fmt.Sprintf("; however, members %v run an older version and do not report their logs for other Raft groups", unreported)
 	}
@@ -221,7 +221,7 @@ func (w *State) beginQuorumRecovery() *Decision {
 	if w.QuorumRecoveryApproved {
 		grace = w.Limits.RepairGracePeriod
 	}
-	if until := w.waitStartTime(opRecoverQuorum, -1, ReasonQuorumLost).Add(w.repairGracePeriodOr(grace)); w.Now.Before(until) {
+	if until := w.waitStartTime(opRecoverQuorum, -1, ReasonQuorumLost).Add(w.repairGracePeriodOrDefault(grace)); w.Now.Before(until) {
 		return waitDecision(opRecoverQuorum, -1, until, ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", summary)
 	}
 	s := newStep(StartQuorumRecovery, survivor.Ordinal)
@@ -232,8 +232,8 @@ func (w *State) beginQuorumRecovery() *Decision {
 // staleRecoveryApprovalHint returns a suffix for a status message if the value of the recover-quorum
 // annotation was already used for an earlier recovery, and "" otherwise. The suffix tells the user which
 // value to set instead.
-func (w *State) usedApprovalMessageSuffix() string {
-	if !w.RecoveryApprovalUsed {
+func (w *State) staleRecoveryApprovalHint() string {
+	if !w.QuorumRecoveryApprovalUsed {
 		return ""
 	}
 	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextRecoveryApprovalValue)
@@ -258,7 +258,7 @@ func planQuorumRecovery(w *State) *Decision {
 		return stepDecision(opRecoverQuorum, ordinal, end, "SurvivorLost", "member %d has also lost its data; choosing another member to recover from", ordinal)
 	case w.SpecError != "":
 		return haltIfSpecInvalid(w)
-	case w.ConfiguredRecoveryID == w.ActiveRecovery.ID:
+	case w.RecoveryIDInConfigMap == w.ActiveRecovery.ID:
 		return w.startSurvivingMember(ordinal)
 	}
 	if d := w.stopAllPods(opRecoverQuorum, ReasonQuorumLost, "before forcing a new cluster"); d != nil {
@@ -334,8 +334,8 @@ func (w *State) startSurvivingMember(ordinal int) *Decision {
 	return waitDecision(opRecoverQuorum, ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusMessageSuffix())
 }
 
-// repairGracePeriodOr returns the repair grace period from the spec, or fallback if the spec sets none.
-func (w *State) repairGracePeriodOr(fallback time.Duration) time.Duration {
+// repairGracePeriodOrDefault returns the repair grace period from the spec, or fallback if the spec sets none.
+func (w *State) repairGracePeriodOrDefault(fallback time.Duration) time.Duration {
 	if g := w.Spec.Repair.GracePeriod; g > 0 {
 		return g
 	}

@@ -25,7 +25,7 @@ func dataFailureReason(p Pod, v Volume) string {
 // startFailureReason returns the reason why a member cannot start although its data is intact (a newer data
 // format, a locked data directory or a full volume), or "" if there is none. Such a member must not be
 // replaced.
-func startupBlockerReason(p Pod) string {
+func startFailureReason(p Pod) string {
 	switch p.ExitCode {
 	case exitCodeDataFormatTooNew:
 		return ReasonDataFormatTooNew
@@ -56,7 +56,7 @@ func describeMemberFailure(ordinal int, reason string) string {
 
 // planVoterReplacement starts replacing a voter that has lost its data by removing it from the membership.
 // Later reconciles find an ordinal without a member, delete its PVC and add a learner (see
-// planOrdinalsWithoutMember). If only a pod or a node is gone, the StatefulSet controller brings the member
+// planVacantOrdinals). If only a pod or a node is gone, the StatefulSet controller brings the member
 // back.
 func planVoterReplacement(w *State) *Decision {
 	for _, m := range w.Members {
@@ -67,7 +67,7 @@ func planVoterReplacement(w *State) *Decision {
 		if reason := dataFailureReason(p, v); reason != "" {
 			return w.replaceVoter(m, reason)
 		}
-		if reason := startupBlockerReason(p); reason != "" {
+		if reason := startFailureReason(p); reason != "" {
 			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.MemberStartTimeout), reason, "%s", describeMemberFailure(m.Ordinal, reason))
 		}
 		if p.NodeUnreachable && w.Spec.Repair.ReplaceOnLostNode {
@@ -92,7 +92,7 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 	if w.Spec.Repair.ManualOnly {
 		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s", cause, manualRepairAdvice)
 	}
-	if until := p.ReadyChangedAt.Add(w.repairGracePeriodFor(reason)); w.Now.Before(until) {
+	if until := p.ReadyChangedAt.Add(w.repairGracePeriodForReason(reason)); w.Now.Before(until) {
 		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", cause)
 	}
 	// Do not replace a volume that is younger than MinRepairInterval, so that repairs cannot loop. A PVC
@@ -107,11 +107,11 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 // manualRepairAdvice tells the user what to do if spec.repair.mode is Manual.
 const manualRepairAdvice = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
 
-func (w *State) repairGracePeriodFor(reason string) time.Duration {
+func (w *State) repairGracePeriodForReason(reason string) time.Duration {
 	if reason == ReasonNodeLost {
-		return w.repairGracePeriodOr(w.Limits.NodeOrQuorumLossGracePeriod)
+		return w.repairGracePeriodOrDefault(w.Limits.NodeOrQuorumLossGracePeriod)
 	}
-	return w.repairGracePeriodOr(w.Limits.RepairGracePeriod)
+	return w.repairGracePeriodOrDefault(w.Limits.RepairGracePeriod)
 }
 
 // joiningLearner returns the learner that is joining, if there is one.

@@ -37,13 +37,13 @@ const firstMemberOrdinal = 0
 
 // isRestoredMemberStartingOrServing reports whether a restore is in progress and has finished writing the
 // first member's volume. That member is then the cluster's only member.
-func (w *State) runsRestoredData() bool {
+func (w *State) isRestoredMemberStartingOrServing() bool {
 	return w.ActiveRestore != nil && (w.ActiveRestore.Phase == RestoreStarting || w.ActiveRestore.Phase == RestoreServing)
 }
 
 // isDataBrokenDuringRestore reports whether a restore is in progress and the data of the member at ordinal is
 // lost or corrupt. The restore could not be rolled back to such data, so it may be discarded.
-func (w *State) dataUnusableForRollback(ordinal int) bool {
+func (w *State) isDataBrokenDuringRestore(ordinal int) bool {
 	cause := dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal])
 	return w.ActiveRestore != nil && cause != "" && cause != ReasonDataDirMismatch
 }

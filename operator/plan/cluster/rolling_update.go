@@ -28,7 +28,7 @@ func planRollingUpdate(w *State) *Decision {
 	if d := w.awaitRestartedMembers(); d != nil {
 		return d
 	}
-	if d := w.awaitQuorumWithout(m); d != nil {
+	if d := w.awaitQuorumWithoutMember(m); d != nil {
 		return d
 	}
 	if m.IsLeader {
@@ -74,7 +74,7 @@ func (w *State) restartPriority(m Member) int {
 
 // awaitRestartedMembers waits for the members that have been or are being restarted: the next member is
 // stopped only after the previous one is ready and caught up. It does not wait for a pod that is stuck
-// terminating on an unreachable node. awaitQuorumWithout decides whether the rollout can continue without
+// terminating on an unreachable node. awaitQuorumWithoutMember decides whether the rollout can continue without
 // that member.
 func (w *State) awaitRestartedMembers() *Decision {
 	for _, m := range w.Members {
@@ -103,9 +103,9 @@ func (w *State) awaitRestartedMembers() *Decision {
 	return nil
 }
 
-// awaitQuorumWithout waits until the other voters form a quorum without m. That is impossible with one or two
+// awaitQuorumWithoutMember waits until the other voters form a quorum without m. That is impossible with one or two
 // voters, so in that case it waits until all others are healthy.
-func (w *State) awaitQuorumWithout(m Member) *Decision {
+func (w *State) awaitQuorumWithoutMember(m Member) *Decision {
 	if m.IsLearner {
 		return nil
 	}

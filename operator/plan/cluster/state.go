@@ -44,7 +44,7 @@ type State struct {
 	PreviousClusterObjectName string
 	// ObjectConflictMessages has one message for each owned Kubernetes object on which another controller or
 	// user keeps undoing the operator's updates. The operator temporarily stops updating these objects.
-	RevertedObjectMessages []string
+	ObjectConflictMessages []string
 	// ConfigMapDiffers is true if the members' ConfigMap does not match the configuration that MemberConfigs
 	// computes.
 	ConfigMapDiffers bool
@@ -66,7 +66,7 @@ type State struct {
 	ClusterID, StatusClusterID uint64
 	// ClusterIDMismatchDetected is true if the operator's requests reached members of another cluster, for
 	// example through a reused pod IP address. See DiscardResponsesFromOtherClusters.
-	OtherClusterResponded bool
+	ClusterIDMismatchDetected bool
 	// Alarms lists the cluster's active alarms. It is valid only if MembershipKnown is true.
 	Alarms []Alarm
 	// SurvivorsByOrdinal holds the Raft state of each member that responds and whose identity matches the one
@@ -79,7 +79,7 @@ type State struct {
 	NextRecoveryApprovalValue string
 	// QuorumRecoveryApprovalUsed is true if the current value of the recover-quorum annotation was already
 	// used to approve an earlier recovery. Each value is valid only once.
-	RecoveryApprovalUsed bool
+	QuorumRecoveryApprovalUsed bool
 	// ActiveRecovery is the quorum recovery in progress, or nil if there is none.
 	ActiveRecovery *QuorumRecovery
 	// ActiveRestore is the restore from a backup that is in progress, or nil if there is none.
@@ -100,7 +100,7 @@ type State struct {
 	HighestRevision int64
 	// RecoveryIDInConfigMap is the quorum recovery ID in the members' ConfigMap, which tells a member to
 	// force a new cluster. It is empty if the ConfigMap has none.
-	ConfiguredRecoveryID string
+	RecoveryIDInConfigMap string
 	// HasFinalizer is true if the MetaStoreCluster has the operator's finalizer.
 	HasFinalizer bool
 	// FinalBackup must complete before the cluster is deleted, and PreUpdateBackup before the members get a
@@ -110,7 +110,7 @@ type State struct {
 	KeyspaceBackups KeyspaceBackups
 	// CurrentOperation is the operation that the previous reconcile wrote to the status. Timeouts are
 	// measured from its start time, so they restart if the status is lost.
-	CurrentOperation ReportedOperation
+	CurrentOperation OperationStatus
 }
 
 // Spec is the part of the cluster's spec that the planner needs.
@@ -343,7 +343,7 @@ type Volume struct {
 	// RestoreHistoryIncomplete is true if other PVCs list a completed restore or quorum recovery in their
 	// annotations and this PVC does not. The operator uses these lists to avoid running a restore or recovery
 	// twice.
-	LacksCompletedRequestIDs bool
+	RestoreHistoryIncomplete bool
 }
 
 // Member combines an entry of the member list with the status that the member itself reports.
@@ -377,7 +377,7 @@ type Member struct {
 }
 
 // OperationStatus is the operation in progress, as the previous reconcile wrote it to the cluster's status.
-type ReportedOperation struct {
+type OperationStatus struct {
 	Type          v1alpha1.OperationType
 	MemberOrdinal int
 	Reason        string

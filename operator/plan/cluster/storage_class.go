@@ -3,7 +3,7 @@ package cluster
 // planStorageClassChange migrates members to the storage class in the spec, one at a time and the leader
 // last. The volume claim template already has the new class when this stage runs. The stage only deletes the
 // PVC; planDeletedPVCReplacement does the rest.
-func planStorageClassChange(w *State, blocked *[]BlockingProblem) *stageResult {
+func planStorageClassChange(w *State, blocked *[]SpecProblem) *stageResult {
 	var next *Member
 	for i := range w.Members {
 		m := &w.Members[i]
@@ -18,7 +18,7 @@ func planStorageClassChange(w *State, blocked *[]BlockingProblem) *stageResult {
 	case next == nil:
 		return nil
 	case w.StorageClassError != "":
-		*blocked = append(*blocked, BlockingProblem{Reason: ReasonStorageClassMissing, Message: w.StorageClassError})
+		*blocked = append(*blocked, SpecProblem{Reason: ReasonStorageClassMissing, Message: w.StorageClassError})
 		return nil
 	}
 	if d := w.awaitOtherMembersHealthy(*next, -1); d != nil {

@@ -214,9 +214,9 @@ func (w *State) nextPeerURLToChange(tls bool) (next, leaderless *Member) {
 
 // reportCertificateProblems reports missing or unrenewable certificates. It does not block later planning
 // stages, which continue with the existing certificates.
-func reportCertificateProblems(w *State, blocked *[]BlockingProblem) *stageResult {
+func reportCertificateProblems(w *State, blocked *[]SpecProblem) *stageResult {
 	if w.TLS.CertificateProblem != "" {
-		*blocked = append(*blocked, BlockingProblem{Reason: ReasonCertificatesMissing, Message: w.TLS.CertificateProblem, ToleratedUntil: w.TLS.CertIssuanceDeadline})
+		*blocked = append(*blocked, SpecProblem{Reason: ReasonCertificatesMissing, Message: w.TLS.CertificateProblem, GracePeriodEnd: w.TLS.CertIssuanceDeadline})
 	}
 	return nil
 }

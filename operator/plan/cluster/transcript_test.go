@@ -49,7 +49,7 @@ func render(w State, d Decision) string {
 	if d.ReasonIfStepFails != "" {
 		out += "\nif it fails: " + d.ReasonIfStepFails
 	}
-	for _, b := range d.BlockingProblems {
+	for _, b := range d.SpecProblems {
 		out += fmt.Sprintf("\nblocked %s: %s", b.Reason, b.Message)
 	}
 	return out
@@ -188,7 +188,7 @@ func (f fields) into(w *State) error {
 	case "autogrow":
 		w.Spec.MaxAutoGrowBytes, w.Spec.QuotaScalesWithVolume = int64(f.number("max", 0)), f.has("quota-follows")
 	case "used-permission":
-		w.RecoveryApprovalUsed = true
+		w.QuorumRecoveryApprovalUsed = true
 	case "confirmed":
 		w.QuorumRecoveryApproved = true
 	case "recovery":
@@ -212,7 +212,7 @@ func (f fields) into(w *State) error {
 		w.HighestRevision = int64(n)
 		return err
 	case "forcing":
-		w.ConfiguredRecoveryID = f.rest[0]
+		w.RecoveryIDInConfigMap = f.rest[0]
 	case "settings-differ":
 		w.ConfigMapDiffers = true
 	case "tls":
@@ -231,7 +231,7 @@ func (f fields) into(w *State) error {
 	case "leftover":
 		w.PreviousClusterObjectName = f.rest[0]
 	case "contested":
-		w.RevertedObjectMessages = append(w.RevertedObjectMessages, strings.Join(f.rest, " "))
+		w.ObjectConflictMessages = append(w.ObjectConflictMessages, strings.Join(f.rest, " "))
 	case "invalid":
 		w.SpecError = strings.Join(f.rest, " ")
 	case "last-backup":
@@ -254,7 +254,7 @@ func (f fields) into(w *State) error {
 	case "blind":
 		w.MembershipKnown = false
 	case "waited":
-		w.CurrentOperation = ReportedOperation{
+		w.CurrentOperation = OperationStatus{
 			Type: operation(f.rest[0]), MemberOrdinal: f.number("ordinal", -1),
 			Reason: f.text("reason", ""), StartedAt: f.ago("since", 0),
 		}
@@ -286,7 +286,7 @@ func (f fields) intoOrdinal(w *State, ordinal int) {
 			Expandable: !f.has("fixed"), Terminating: f.has("vol-ending"), PersistentVolumeLost: f.has("vol-lost"), OwnedByCluster: f.has("owned"), MissingOperatorMetadata: f.has("prunable"), HasFinalizer: f.has("vol-held"), MemberID: f.id("member"),
 			NodeDeleted: f.text("vol-node", "") == "gone", StorageClassDiffers: f.text("vol-class", "") == "other",
 			CapacityBytes: int64(f.number("vol-has", f.number("vol", 10))), UsesPeerTLS: f.has("https") != f.has("vol-differs"),
-			ClusterTokenDiffers: f.has("other-token"), LacksCompletedRequestIDs: f.has("lacks-requests"), Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
+			ClusterTokenDiffers: f.has("other-token"), RestoreHistoryIncomplete: f.has("lacks-requests"), Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
 		}
 		if f.has("recorded") || f.has("unrecorded") {
 			v.MemberID = f.id("recorded")
@@ -326,7 +326,7 @@ func (f fields) backup() *RequiredBackup {
 	if b.State == "Missing" {
 		b.State = BackupMissing
 	}
-	b.MissingRevisionCount, b.MayMissOtherWrites = int64(f.number("lacks", 0)), f.has("lacks-others")
+	b.MissingRevisionCount, b.MayMissKeyspaceOrAuthWrites = int64(f.number("lacks", 0)), f.has("lacks-others")
 	b.IsLastAttempt = f.has("last")
 	return b
 }

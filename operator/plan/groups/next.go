@@ -22,7 +22,7 @@ const (
 	rebalanceCPUThreshold = 0.4
 	// minCPUUtilizationDifference is how much less CPU the least loaded member must use than the overloaded
 	// leader before a Raft group is added. If all members are equally busy, another leader would not help.
-	minCPUUtilizationGap = 0.2
+	minCPUUtilizationDifference = 0.2
 	// These thresholds, in writes per second, decide whether a leader's CPU load is caused by writes. Another
 	// Raft group does not help a leader that is busy with reads. A small write takes up to 60 µs of CPU
 	// time, so writeHeavyRatePerCPU corresponds to at most a quarter of a CPU. minWriteHeavyRate is the lower
@@ -35,10 +35,10 @@ const (
 	// of the average, and continues until they differ by at most rebalanceStopImbalanceRatio. This hysteresis
 	// keeps a fluctuating load from moving keyspaces back and forth.
 	rebalanceStartImbalanceRatio, rebalanceStopImbalanceRatio = 0.4, 0.1
-	// maxMovedFractionOfRateGap limits the write rate of a keyspace that is moved, as a fraction of the
+	// maxMovedWriteRateFraction limits the write rate of a keyspace that is moved, as a fraction of the
 	// difference between the write rates of the source and target groups. Moving a busier keyspace would only
 	// make the target group the busier one.
-	maxMovedFractionOfRateGap = 0.75
+	maxMovedWriteRateFraction = 0.75
 )
 
 // Values of Decision.Reason that callers check for.
@@ -55,7 +55,7 @@ const (
 
 // IsNoChangeReason reports whether reason is a Decision.Reason that means that the load was measured, and
 // that no Raft group is added and no keyspace is moved.
-func IsMeasurementResultReason(reason string) bool {
+func IsNoChangeReason(reason string) bool {
 	return slices.Contains([]string{reasonLoadBalanced, reasonEnoughGroups, reasonNoMovableKeyspace, reasonUpgradeUnfinished}, reason)
 }
 
@@ -68,7 +68,7 @@ func IsGroupChangeReason(reason string) bool {
 // Next returns the next step, or the reason why there is none.
 func Next(w State) Decision {
 	switch {
-	case w.MembersMissing:
+	case w.HasUnreadyMembers:
 		return Decision{Reason: "MembersMissing", Message: "waiting for all members to be ready before changing the Raft groups"}
 	case w.ClusterChanging:
 		return Decision{Reason: "ClusterChanging", Message: "waiting for other cluster operations to finish before changing the Raft groups"}
@@ -152,7 +152,7 @@ func (w *State) pickKeyspaceToMove(group uint32, gap float64) (best *KeyspaceLoa
 	remainingGap := func(k *KeyspaceLoad) float64 { return math.Abs(gap - 2*k.WritesPerSecond) }
 	for i := range w.Load.Keyspaces {
 		k := &w.Load.Keyspaces[i]
-		if k.GroupID != group || k.MoveFailed || k.WritesPerSecond == 0 || k.WritesPerSecond > maxMovedFractionOfRateGap*gap || k.SizeBytes > w.FreeBytes {
+		if k.GroupID != group || k.MoveFailed || k.WritesPerSecond == 0 || k.WritesPerSecond > maxMovedWriteRateFraction*gap || k.SizeBytes > w.FreeBytes {
 			continue
 		}
 		if best == nil || remainingGap(k) < remainingGap(best) {
@@ -168,7 +168,7 @@ func (w *State) planAddGroup(all []groupWithWriteRate) (d Decision, ok bool) {
 	switch {
 	case w.changedSinceMeasurement(), len(all) >= min(w.MaxGroups, w.VoterCount), w.VoterCount < minVotersToAddGroup:
 		return d, false
-	case busiest.LeaderCPUUtilization < addGroupCPUThreshold, w.Load.MinCPUUtilization > busiest.LeaderCPUUtilization-minCPUUtilizationGap, !busiest.isWriteHeavy():
+	case busiest.LeaderCPUUtilization < addGroupCPUThreshold, w.Load.MinCPUUtilization > busiest.LeaderCPUUtilization-minCPUUtilizationDifference, !busiest.isWriteHeavy():
 		return d, false
 	case w.pickKeyspaceToMove(busiest.ID, busiest.writesPerSecond) == nil:
 		return Decision{Reason: reasonNoMovableKeyspace, Message: fmt.Sprintf("the leader of Raft group %d is overloaded, but none of the "+

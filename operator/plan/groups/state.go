@@ -19,9 +19,9 @@ type State struct {
 	Now time.Time
 	// MaxGroups is the maximum number of Raft groups. VoterCount is the number of voting members.
 	MaxGroups, VoterCount int
-	// MembersMissing is true if a member is missing or not ready. ClusterChanging is true if an upgrade,
+	// HasUnreadyMembers is true if a member is missing or not ready. ClusterChanging is true if an upgrade,
 	// restore or other operation is in progress, or the cluster has a problem.
-	MembersMissing, ClusterChanging bool
+	HasUnreadyMembers, ClusterChanging bool
 	// FreeBytes is the space available for new data on the member with the least free space.
 	FreeBytes int64
 	// Load is the latest load measurement. It is nil if none has been taken since the last cluster operation

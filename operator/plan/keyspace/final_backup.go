@@ -11,9 +11,9 @@ type FinalBackup struct {
 	State BackupState
 	// StatusMessage describes the backup's progress or failure.
 	StatusMessage string
-	// KeyspaceChangedSince is true if the backup is complete, but the keyspace has changed since the backup
+	// KeyspaceChangedSinceBackup is true if the backup is complete, but the keyspace has changed since the backup
 	// started.
-	KeyspaceChangedSince bool
+	KeyspaceChangedSinceBackup bool
 	// CompletedAt is when the backup finished.
 	CompletedAt time.Time
 	// IsLastAttempt is true if the retry limit is reached, so that no further backup is taken automatically.
@@ -40,8 +40,8 @@ const (
 // removeSecretFinalizerBeforeKeyspaceFinalizer returns d, except that a decision to remove the
 // MetaStoreKeyspace's finalizer is replaced by one to remove the Secret's finalizer, if the Secret still has
 // it. Once the MetaStoreKeyspace is gone, nothing would remove the Secret's finalizer.
-func (w *State) removeSecretFinalizerFirst(d Decision) Decision {
-	if w.SecretHasFinalizer && d.Action == RemoveFinalizer {
+func (w *State) removeSecretFinalizerBeforeKeyspaceFinalizer(d Decision) Decision {
+	if w.SecretFinalizerNeedsRemoval && d.Action == RemoveFinalizer {
 		d.Action = RemoveSecretFinalizer
 	}
 	return d
@@ -50,7 +50,7 @@ func (w *State) removeSecretFinalizerFirst(d Decision) Decision {
 // appendClusterDeletionWarning adds a warning to d's message if the message suggests deletionPolicy Retain
 // and the cluster is being deleted too. Retain may not preserve the data then: once this MetaStoreKeyspace is
 // gone, the cluster's PVCs may be deleted.
-func (w *State) warnOfClusterDeletion(d Decision) Decision {
+func (w *State) appendClusterDeletionWarning(d Decision) Decision {
 	if w.ClusterDeleting && w.FinalBackupRequired && d.Reason != ReasonAwaitingFinalBackup {
 		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if the cluster's volumes are kept: read " +
 			"its Ready condition first"
@@ -77,7 +77,7 @@ func (w *State) planFinalBackup() (d Decision, done bool) {
 			Message: fmt.Sprintf("Cannot delete keyspace %s, because the cluster's version cannot confirm that a backup contains all "+
 				"users; upgrade the cluster, or set spec.deletionPolicy to Retain or Delete", w.Name),
 		}, false
-	case b.State == BackupComplete && !b.KeyspaceChangedSince:
+	case b.State == BackupComplete && !b.KeyspaceChangedSinceBackup:
 		return d, true
 	case w.NamespaceDeleting:
 		return Decision{

@@ -6,23 +6,23 @@ import "fmt"
 func Next(w State) Decision {
 	switch {
 	case w.Deleting:
-		return w.removeSecretFinalizerFirst(planDeletion(&w))
-	case w.DeleteDataWithObject && !w.HasFinalizer && !w.NeverServedByCluster:
+		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(planDeletion(&w))
+	case w.DeleteDataOnDeletion && !w.HasFinalizer && !w.NeverServedByCluster:
 		return Decision{Action: AddFinalizer, Reason: "DataOwned", Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace"}
-	case !w.DeleteDataWithObject && w.HasFinalizer:
-		return w.removeSecretFinalizerFirst(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
+	case !w.DeleteDataOnDeletion && w.HasFinalizer:
+		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
 			"when the MetaStoreKeyspace is deleted"})
-	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionBlocker != nil): // apply new limits even if the Secret cannot be written, so that a tenant cannot evade them
+	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionReason != nil): // apply new limits even if the Secret cannot be written, so that a tenant cannot evade them
 		return Decision{Action: UpdateLimits, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
 	case w.OrphanedSecretHasFinalizer:
 		return Decision{Action: RemoveSecretFinalizer, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
 			"belongs to a previous object with this name", w.SecretName)}
 	}
-	blockers := []*Blocker{w.ClusterRejectionBlocker, w.ClusterUnreachableBlocker}
+	waitReasons := []*WaitReason{w.ClusterRejectionReason, w.ClusterUnreachableReason}
 	if !w.PreviouslyCreated { // a new keyspace also waits for DNS routing, without which the members may not serve keyspaces yet
-		blockers = append(blockers, w.DNSRoutingBlocker)
+		waitReasons = append(waitReasons, w.DNSNotReadyReason)
 	}
-	for _, h := range blockers {
+	for _, h := range waitReasons {
 		if h != nil {
 			return h.waitDecision()
 		}
@@ -30,7 +30,7 @@ func Next(w State) Decision {
 	return planActiveKeyspace(&w)
 }
 
-func (h *Blocker) waitDecision() Decision {
+func (h *WaitReason) waitDecision() Decision {
 	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.NeedsUserAction}
 }
 
@@ -39,7 +39,7 @@ func (h *Blocker) waitDecision() Decision {
 // keyspace is created if its Secret cannot be.
 func planActiveKeyspace(w *State) Decision {
 	switch p := w.ObservedKeyspace; {
-	case w.ContentsUnknown():
+	case w.IsEmptinessUnknown():
 		return Decision{Reason: "ContentsUnknown", Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name)}
 	case w.HasUnexpectedData():
 		return Decision{
@@ -94,10 +94,10 @@ func planActiveKeyspace(w *State) Decision {
 			Reason: "Full", Stalled: true,
 			Message: fmt.Sprintf("The keyspace has reached its quota of %d bytes, so puts are rejected; %s", p.QuotaBytes, help),
 		}
-	case w.DNSRoutingBlocker != nil:
-		return w.DNSRoutingBlocker.waitDecision()
-	case w.PendingRestoreBlocker != nil:
-		return w.PendingRestoreBlocker.waitDecision()
+	case w.DNSNotReadyReason != nil:
+		return w.DNSNotReadyReason.waitDecision()
+	case w.RestorePendingReason != nil:
+		return w.RestorePendingReason.waitDecision()
 	}
 	message := fmt.Sprintf("Clients can connect to the keyspace with Secret %s", w.SecretName)
 	if w.CappedSettingsMessage != "" {
@@ -118,7 +118,7 @@ func planDeletion(w *State) Decision {
 		return Decision{Reason: "Deleting", Message: "The MetaStoreKeyspace is being deleted"}
 	case w.NeverServedByCluster:
 		return Decision{Action: RemoveFinalizer, Reason: "NeverServed", Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
-	case !w.DeleteDataWithObject:
+	case !w.DeleteDataOnDeletion:
 		return Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
 	case w.ClusterGone && w.FinalBackupRequired:
 		return Decision{
@@ -128,12 +128,12 @@ func planDeletion(w *State) Decision {
 		}
 	case w.ClusterGone:
 		return Decision{Action: RemoveFinalizer, Reason: "ClusterGone", Message: "No cluster holds the keyspace, so there is no data to delete"}
-	case w.ClusterUnreachableBlocker != nil:
-		return w.warnOfClusterDeletion(Decision{Reason: w.ClusterUnreachableBlocker.Reason, Message: w.ClusterUnreachableBlocker.Message + "; to delete this object and keep the data, set " +
+	case w.ClusterUnreachableReason != nil:
+		return w.appendClusterDeletionWarning(Decision{Reason: w.ClusterUnreachableReason.Reason, Message: w.ClusterUnreachableReason.Message + "; to delete this object and keep the data, set " +
 			"spec.deletionPolicy to Retain"})
 	case w.ObservedKeyspace != nil:
 		if d, done := w.planFinalBackup(); !done {
-			return w.warnOfClusterDeletion(d)
+			return w.appendClusterDeletionWarning(d)
 		}
 		return Decision{Action: DeleteKeyspace, Reason: "Deleting", Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
 	}

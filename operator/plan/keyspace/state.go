@@ -27,10 +27,10 @@ type State struct {
 	// SecretFinalizerNeedsRemoval is true if the MetaStoreKeyspace is about to lose its finalizer and the
 	// keyspace's Secret still has one. The Secret's finalizer keeps the credentials available for the final
 	// backup.
-	SecretHasFinalizer bool
-	// DeleteDataWithObject is true if the keyspace's data should be deleted with the MetaStoreKeyspace.
+	SecretFinalizerNeedsRemoval bool
+	// DeleteDataOnDeletion is true if the keyspace's data should be deleted with the MetaStoreKeyspace.
 	// HasFinalizer is true if the MetaStoreKeyspace has the finalizer that ensures this.
-	DeleteDataWithObject, HasFinalizer bool
+	DeleteDataOnDeletion, HasFinalizer bool
 	Deleting                           bool
 	// PreviouslyCreated is true if the keyspace has existed in the cluster before.
 	PreviouslyCreated bool
@@ -45,17 +45,17 @@ type State struct {
 	NeverServedByCluster bool
 	// ClusterUnreachableReason explains why the operator cannot query the cluster's members, and is nil if it
 	// can. The fields that describe the keyspace inside the cluster are valid only if it is nil.
-	ClusterUnreachableBlocker *Blocker
+	ClusterUnreachableReason *WaitReason
 	// ClusterRejectionReason explains why the cluster refuses to host this MetaStoreKeyspace, for example
 	// because its namespace is not allowed. It is nil if the cluster accepts it.
-	ClusterRejectionBlocker *Blocker
+	ClusterRejectionReason *WaitReason
 	// DNSNotReadyReason explains why clients cannot reach the keyspace by its DNS name. It is nil if they
 	// can.
-	DNSRoutingBlocker *Blocker
+	DNSNotReadyReason *WaitReason
 	// RestorePendingReason describes the progress of the restore in spec.bootstrap, and is nil if no such
 	// restore is pending. Until the restore has finished, only its Job gets credentials, in the Secret named
 	// SecretName.
-	PendingRestoreBlocker *Blocker
+	RestorePendingReason *WaitReason
 	// BootstrapRestoreRunning is true if the restore in spec.bootstrap has started its Job and has not
 	// failed.
 	BootstrapRestoreRunning bool
@@ -98,18 +98,18 @@ func (w *State) HasUnexpectedData() bool {
 
 // IsEmptinessUnknown reports whether the restore in spec.bootstrap needs an empty keyspace, but the members
 // cannot yet tell whether it is empty. That happens while the keyspace is being created, moved or imported.
-func (w *State) ContentsUnknown() bool {
+func (w *State) IsEmptinessUnknown() bool {
 	return w.expectsEmptyKeyspace() && w.ObservedKeyspace.Revision == 0
 }
 
 // expectsEmptyKeyspace reports whether the keyspace should still be empty, because the restore in
 // spec.bootstrap is pending and cannot have written to it yet.
 func (w *State) expectsEmptyKeyspace() bool {
-	return w.PendingRestoreBlocker != nil && w.ObservedKeyspace != nil && (!w.PreviouslyCreated || !w.BootstrapRestoreRunning)
+	return w.RestorePendingReason != nil && w.ObservedKeyspace != nil && (!w.PreviouslyCreated || !w.BootstrapRestoreRunning)
 }
 
 // WaitReason explains why the reconciliation of a keyspace has to wait, as a condition reason and message.
-type Blocker struct {
+type WaitReason struct {
 	Reason, Message string
 	// NeedsUserAction is true if the problem will not go away until the user fixes it.
 	NeedsUserAction bool

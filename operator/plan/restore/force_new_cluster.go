@@ -20,14 +20,14 @@ func (w *State) forceNewCluster() Decision {
 		return Decision{StatusStep: step, Outcome: OutcomeComplete, Reason: "QuorumServes", Message: "The cluster has regained its quorum"}
 	case c.Paused:
 		return w.waitDecision(v1alpha1.RestoreStepPrepare, 0, "Paused", "Waiting for the cluster to be unpaused")
-	case w.AlreadyApplied && w.CurrentStep != step:
+	case w.AlreadyExecuted && w.CurrentStep != step:
 		return failedDecision(step, Failure{"CarriedOut", "A restore with this name has already allowed forcing a new cluster, and is not " +
 			"repeated; to allow it again, create a restore with another name"})
 	case !c.QuorumRecoveryApproved && c.RecreatedOnExistingPVCs && !c.DataLost:
 		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MemberStartTimeout, "ClusterUnknown", "%s; to force a new cluster without the "+
 			"unreachable members, set the cluster's annotation %s to %s",
 			w.recreatedClusterMessage(), v1alpha1.AnnotationRecoverQuorum, c.NextRecoveryApprovalValue)
-	case !c.QuorumRecoveryApproved && !c.QuorumRecovered && !w.AlreadyApplied: // each MetaStoreRestore approves at most one quorum recovery
+	case !c.QuorumRecoveryApproved && !c.QuorumRecovered && !w.AlreadyExecuted: // each MetaStoreRestore approves at most one quorum recovery
 		return newDecision(ApproveQuorumRecovery, step, "Confirmed", "Allowing the operator to force a new cluster from the most up-to-date surviving member")
 	}
 	return w.waitDecision(step, w.Timeouts.MemberStartTimeout, "Recovering", "Looking for a surviving member to force a new cluster from: %s", c.ReadyMessage)

@@ -45,17 +45,17 @@ func (w *State) checkKeyspacePreconditions() *Decision {
 		d = w.waitDecision(step, w.Timeouts.MissingObjectTimeout, "KeyspaceMissing", "Waiting for the MetaStoreKeyspace to be created")
 	case k.Deleting:
 		d = w.waitDecision(step, w.Timeouts.MissingObjectTimeout, "KeyspaceDeleting", "The MetaStoreKeyspace is being deleted")
-	case w.AlreadyApplied && k.BootstrapsFromRestore:
+	case w.AlreadyExecuted && k.BootstrapsFromRestore:
 		d = failedDecision(step, Failure{"CarriedOut", "The keyspace is already bootstrapped and keeps its data; to discard all writes " +
 			"since then, create a restore with another name and set spec.confirmKeyspaceName"})
-	case w.AlreadyApplied:
+	case w.AlreadyExecuted:
 		d = failedDecision(step, Failure{"CarriedOut", "A restore with this name and source has already replaced the keyspace's data, and " +
 			"is not repeated; to discard all writes since then, create a restore with another name"})
 	case !k.BootstrapsFromRestore && !w.KeyspaceNameConfirmed:
 		d = failedDecision(step, Failure{"NotConfirmed", "The keyspace is not bootstrapped from this restore, so its data would be lost; to " +
 			"replace the data, create a restore with the keyspace's name in spec.confirmKeyspaceName"})
-	case w.MissingInput != nil:
-		d = w.waitDecision(step, w.Timeouts.MissingObjectTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message)
+	case w.MissingObject != nil:
+		d = w.waitDecision(step, w.Timeouts.MissingObjectTimeout, w.MissingObject.Reason, "%s", w.MissingObject.Message)
 	case !k.AcceptsConnections:
 		d = w.waitDecision(step, w.Timeouts.MissingObjectTimeout, "KeyspaceNotReady", "The keyspace cannot be restored yet: %s", k.ReadyMessage)
 	default:

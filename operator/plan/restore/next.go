@@ -137,22 +137,22 @@ func (w *State) checkClusterPreconditions() *Decision {
 	case w.Mode == v1alpha1.RestoreNewCluster && c.BootstrapRestoreName != w.Name:
 		return fail("ClusterNotWaiting", "The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
 			"cluster that does, or use mode InPlace")
-	case w.Mode == v1alpha1.RestoreNewCluster && c.PVCsTerminating && !c.HasServed:
+	case w.Mode == v1alpha1.RestoreNewCluster && c.PVCsTerminating && !c.HasServedClients:
 		return wait(w.Timeouts.MissingObjectTimeout, "EarlierCluster", "Waiting for the PVCs of a previous cluster with this name to be deleted")
-	case w.Mode == v1alpha1.RestoreNewCluster && w.AlreadyApplied:
+	case w.Mode == v1alpha1.RestoreNewCluster && w.AlreadyExecuted:
 		return fail("CarriedOut", "A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
 			"the cluster continues with its volumes; to discard all writes since then, use mode InPlace")
-	case w.Mode == v1alpha1.RestoreNewCluster && c.HasServed:
+	case w.Mode == v1alpha1.RestoreNewCluster && c.HasServedClients:
 		return fail("ClusterHasData", "The cluster is already bootstrapped; use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.RecreatedOnExistingPVCs:
 		return fail("ClusterHasData", "PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
 			"to reuse them; delete them only if their data is not needed")
-	case w.AlreadyApplied:
+	case w.AlreadyExecuted:
 		return fail("CarriedOut", "A restore with this name and source has already replaced the cluster's data, and is not "+
 			"repeated; to discard all writes since then, create a restore with another name")
 	case w.ConflictingRestoreName != "":
 		return wait(0, "OtherRestore", "Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
-	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServed && !w.FirstMemberPVCExists: // wait for the bootstrap restore: a GitOps tool may have applied this older restore at the same time
+	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServedClients && !w.FirstMemberPVCExists: // wait for the bootstrap restore: a GitOps tool may have applied this older restore at the same time
 		return wait(w.Timeouts.MissingObjectTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
 			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.FirstMemberPVCExists:
@@ -168,8 +168,8 @@ func (w *State) checkClusterPreconditions() *Decision {
 	case w.FirstMemberPVCTerminating:
 		return wait(w.Timeouts.MissingObjectTimeout, "ClaimDeleted", "The first member's PVC was deleted, and its data will be lost when "+
 			"its pod terminates; if the data is not needed, delete that pod, and the restore starts on a new volume")
-	case w.MissingInput != nil:
-		return wait(w.Timeouts.MissingObjectTimeout, w.MissingInput.Reason, w.MissingInput.Message)
+	case w.MissingObject != nil:
+		return wait(w.Timeouts.MissingObjectTimeout, w.MissingObject.Reason, w.MissingObject.Message)
 	}
 	return nil
 }
@@ -201,11 +201,11 @@ func (w *State) restoreVolume() Decision {
 	const step = v1alpha1.RestoreStepFill
 	filled, d := w.runJob(RestoreVolumeJob, step, "Restoring the backup to the first member's volume")
 	switch {
-	case d != nil && d.Action == StartJob && w.MissingInput != nil: // an object that the Job needs, such as a Secret, was deleted after the backup was verified
-		if d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message); !d.IsWaitOverdue(w.Now) {
+	case d != nil && d.Action == StartJob && w.MissingObject != nil: // an object that the Job needs, such as a Secret, was deleted after the backup was verified
+		if d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, w.MissingObject.Reason, "%s", w.MissingObject.Message); !d.IsWaitOverdue(w.Now) {
 			return d
 		}
-		return w.startRollback(step, *w.MissingInput)
+		return w.startRollback(step, *w.MissingObject)
 	case d != nil && d.Reason == reasonJobPodNotStarting && d.IsWaitOverdue(w.Now):
 		return w.startRollback(step, Failure{reasonJobPodNotStarting, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
 			"reachable from the first member's node", d.Message, w.Timeouts.JobPodStartTimeout)})
@@ -228,8 +228,8 @@ func (w *State) restoreVolume() Decision {
 // then cannot rule out writes.
 func (w *State) awaitRestoredMemberServing() Decision {
 	const step = v1alpha1.RestoreStepStart
-	if w.Cluster.FirstMemberHasServed && !w.ProgressMarker.MemberHasServed {
-		return newDecision(MarkMemberServed, step, "MemberServed", "The restored member has started serving")
+	if w.Cluster.FirstMemberHasServedClients && !w.ProgressMarker.MemberHasServedClients {
+		return newDecision(MarkMemberServedClients, step, "MemberServed", "The restored member has started serving")
 	}
 	since := w.ProgressMarker.PhaseStartedAt
 	if w.Cluster.FirstMemberStartedAt.After(since) {
@@ -239,11 +239,11 @@ func (w *State) awaitRestoredMemberServing() Decision {
 	d.WaitDeadline = since.Add(w.Timeouts.MemberStartTimeout)
 	switch late := d.IsWaitOverdue(w.Now); {
 	case !late:
-	case w.ProgressMarker.MemberHasServed && w.Cluster.PasswordRejected:
+	case w.ProgressMarker.MemberHasServedClients && w.Cluster.PasswordRejected:
 		d.Reason, d.Message = "PasswordUnknown", "The restored member is serving, but rejects the operator's credentials: its users "+
 			"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
 			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.restoreDeletionHint()
-	case w.ProgressMarker.MemberHasServed:
+	case w.ProgressMarker.MemberHasServedClients:
 		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	case w.Cluster.FirstMemberStartedAt.IsZero():
 		d.Reason, d.Message = "PodMissing", fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
@@ -389,7 +389,7 @@ func (w *State) planRestoreDeletion() Decision {
 	switch {
 	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.QuorumRecoveryApproved && !w.Cluster.QuorumRecoveryInProgress:
 		return newDecision(RevokeRecoveryApproval, "", "Deleted", "The restore was deleted; revoking the permission to force a new cluster")
-	case w.keepsRestoredData():
+	case w.keepsRestoredDataOnDeletion():
 		return newDecision(RemoveProgressMarker, "", "Deleted", "The restore was deleted; keeping the restored data, because clients may have written to it")
 	case w.ProgressMarker == nil, w.Cluster == nil:
 		return newDecision(RemoveFinalizer, "", "Deleted", "The restore was deleted")
@@ -404,12 +404,12 @@ func (w *State) planRestoreDeletion() Decision {
 //   - The restored member has served clients, and either the cluster is new or the MetaStoreCluster is gone.
 //   - The cluster is new and its first member should be starting but has no pod. An earlier pod may have
 //     served clients while the operator was down.
-func (w *State) keepsRestoredData() bool {
+func (w *State) keepsRestoredDataOnDeletion() bool {
 	c, isNew := w.Cluster, w.Mode == v1alpha1.RestoreNewCluster
 	switch {
 	case w.ProgressMarker == nil, w.ProgressMarker.RollbackCause != nil:
 		return false
-	case w.ProgressMarker.MemberHasServed, w.ProgressMarker.Phase == plan.RestoreServing, c != nil && c.FirstMemberHasServed:
+	case w.ProgressMarker.MemberHasServedClients, w.ProgressMarker.Phase == plan.RestoreServing, c != nil && c.FirstMemberHasServedClients:
 		return isNew || c == nil
 	}
 	return isNew && w.ProgressMarker.Phase == plan.RestoreStarting && (c == nil || c.FirstMemberStartedAt.IsZero())

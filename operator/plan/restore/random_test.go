@@ -37,7 +37,7 @@ type simulation struct {
 func newSimulation(seed uint64) *simulation {
 	r := &simulation{random: rand.New(rand.NewPCG(seed, 0)), disk: &volume{}}
 	r.w = State{Now: epoch, Timeouts: DefaultTimeouts(), Name: "r", Mode: v1alpha1.RestoreInPlace, RevisionBump: 10, FirstMemberPVCExists: true, JobsByKind: map[JobKind]JobState{}}
-	r.w.Cluster = &ClusterState{HasServed: true, Revision: 9}
+	r.w.Cluster = &ClusterState{HasServedClients: true, Revision: 9}
 	if r.chance(2) {
 		r.w.Mode, r.w.FirstMemberPVCExists, r.disk = v1alpha1.RestoreNewCluster, false, nil
 		r.w.Cluster = &ClusterState{BootstrapRestoreName: "r"}
@@ -72,11 +72,11 @@ func (r *simulation) advance() {
 	if m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing) {
 		r.pod = !r.chance(4)
 	}
-	c.FirstMemberStartedAt, c.FirstMemberHasServed = time.Time{}, false
+	c.FirstMemberStartedAt, c.FirstMemberHasServedClients = time.Time{}, false
 	if r.pod {
-		c.FirstMemberStartedAt, c.FirstMemberHasServed = r.w.Now.Add(-time.Duration(r.random.IntN(900))*time.Second), !r.broken
+		c.FirstMemberStartedAt, c.FirstMemberHasServedClients = r.w.Now.Add(-time.Duration(r.random.IntN(900))*time.Second), !r.broken
 	}
-	if c.FirstMemberHasServed && r.disk.restored {
+	if c.FirstMemberHasServedClients && r.disk.restored {
 		r.disk.writes++
 		if m != nil && m.Phase == plan.RestoreStarting && !c.PasswordRejected && r.chance(2) {
 			m.Phase = plan.RestoreServing
@@ -130,8 +130,8 @@ func (r *simulation) execute(d Decision) string {
 		}
 		r.w.ProgressMarker.Phase, r.w.ProgressMarker.PhaseStartedAt, r.w.ProgressMarker.RollbackCause = d.MarkerPhase, r.w.Now, d.RollbackCause
 		r.w.ProgressMarker.NoClientWrites = d.NoClientWrites
-	case MarkMemberServed:
-		r.w.ProgressMarker.MemberHasServed = true
+	case MarkMemberServedClients:
+		r.w.ProgressMarker.MemberHasServedClients = true
 	case RemoveProgressMarker:
 		r.w.ProgressMarker = nil
 	case DeletePVC:

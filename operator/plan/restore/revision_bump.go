@@ -8,7 +8,7 @@ const (
 	// maxExtraRevisionBump limits how far other keyspaces can raise the revision bump above what the default
 	// keyspace needs. A tenant can import a keyspace with an arbitrarily high revision, which could otherwise
 	// overflow the bump or make later restores impossible.
-	maxKeyspaceRevisionLead = 100_000_000_000
+	maxExtraRevisionBump = 100_000_000_000
 )
 
 // inPlaceRevisionBump returns how much an in-place restore must add to the restored revisions, so that no
@@ -22,5 +22,5 @@ func (w *State) inPlaceRevisionBump(lead int64) int64 {
 	if w.Cluster.HighestKeyspaceRevision == 0 {
 		return w.RevisionBump
 	}
-	return max(w.RevisionBump, min(w.Cluster.HighestKeyspaceRevision, max(lead, 0)+maxKeyspaceRevisionLead)+revisionBumpHeadroom)
+	return max(w.RevisionBump, min(w.Cluster.HighestKeyspaceRevision, max(lead, 0)+maxExtraRevisionBump)+revisionBumpHeadroom)
 }

@@ -37,9 +37,9 @@ type State struct {
 	PreRestoreBackupRequested bool
 	// PreRestoreBackup is the backup of the cluster's current data, or nil if it does not exist yet.
 	PreRestoreBackup *PreRestoreBackupState
-	// MissingInput, if not nil, describes an object that the restore needs, such as a Secret, and that the
+	// MissingObject, if not nil, describes an object that the restore needs, such as a Secret, and that the
 	// user has yet to create.
-	MissingInput *Failure
+	MissingObject *Failure
 	// Cluster is nil if the MetaStoreCluster does not exist.
 	Cluster *ClusterState
 	// Keyspace is the MetaStoreKeyspace that a restore in mode Keyspace writes to, or nil if it does not
@@ -56,9 +56,9 @@ type State struct {
 	// ConflictingRestoreName is the name of another restore that is in progress on the first member's PVC, or
 	// empty if there is none.
 	ConflictingRestoreName string
-	// AlreadyApplied is true if this restore was already executed, for example before its MetaStoreRestore
+	// AlreadyExecuted is true if this restore was already executed, for example before its MetaStoreRestore
 	// was deleted and recreated. It must then not replace any data or force a new cluster again.
-	AlreadyApplied bool
+	AlreadyExecuted bool
 	// CurrentStep is the restore step that the MetaStoreRestore's status shows as running.
 	CurrentStep v1alpha1.RestoreStepName
 	// StepStartedAt is when CurrentStep started.
@@ -94,8 +94,8 @@ func DefaultTimeouts() Timeouts {
 type ClusterState struct {
 	// BootstrapRestoreName is the restore that spec.bootstrap references.
 	BootstrapRestoreName string
-	// HasServed is true if the cluster has ever served requests.
-	HasServed bool
+	// HasServedClients is true if the cluster has ever served requests.
+	HasServedClients bool
 	// RecreatedOnExistingPVCs is true if the MetaStoreCluster was just recreated and found the PVCs of its
 	// predecessor, whose members may still start with their data. DataLost is true if so many members have
 	// lost their data that quorum cannot be regained.
@@ -115,9 +115,9 @@ type ClusterState struct {
 	// FirstMemberStartedAt is when the first member's pod got its volume and could start, or zero if there is
 	// no such pod.
 	FirstMemberStartedAt time.Time
-	// FirstMemberHasServed is true if the first member's pod is or was ready, so that clients may have written
+	// FirstMemberHasServedClients is true if the first member's pod is or was ready, so that clients may have written
 	// to it.
-	FirstMemberHasServed bool
+	FirstMemberHasServedClients bool
 	// Revision is the newest revision that the members have reported.
 	Revision int64
 	// HighestKeyspaceRevision is the highest known revision of any non-default keyspace, or 0 if there is
@@ -219,13 +219,13 @@ type ProgressMarker struct {
 	// ImageSupportingTimeAndRevisionTarget is the image that verified the backup, if that image accepts a
 	// point-in-time recovery target with both a time and a revision. Otherwise it is empty. Later Jobs with
 	// this image are pinned to the verified recovery point.
-	TimeWithRevisionImage string `json:"pinnableImage,omitempty"`
+	ImageSupportingTimeAndRevisionTarget string `json:"pinnableImage,omitempty"`
 	// ClusterToken is the token (etcd's --initial-cluster-token) that gives the restored cluster a new
 	// cluster ID.
 	ClusterToken string `json:"token"`
 	// MemberHasServedClients is true if the restored member has been ready to serve clients at some point,
 	// even if that pod no longer exists.
-	MemberHasServed bool `json:"served,omitempty"`
+	MemberHasServedClients bool `json:"served,omitempty"`
 	// RollbackCause, if not nil, is why the restore is being rolled back.
 	RollbackCause *Failure `json:"undo,omitempty"`
 	// NoClientWrites is true if it is certain that no client has written to the restored data: either the
@@ -258,7 +258,7 @@ const (
 	WriteProgressMarker Action = "MarkClaim"
 	// MarkMemberServedClients records in the ProgressMarker that the restored member has started to serve
 	// clients.
-	MarkMemberServed Action = "MarkServed"
+	MarkMemberServedClients Action = "MarkServed"
 	// RemoveProgressMarker removes the ProgressMarker annotation from the first member's PVC.
 	RemoveProgressMarker Action = "EndMark"
 	// DeletePVC deletes the PVC that this restore created.

@@ -110,9 +110,9 @@ func parseLine(w *State, words []string, values map[string]string) error {
 		w.CurrentStep, w.StepStartedAt = v1alpha1.RestoreStepName(words[1]), ago(values["since"])
 	case "cluster":
 		w.Cluster = &ClusterState{
-			BootstrapRestoreName: values["begins-with"], HasServed: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"),
+			BootstrapRestoreName: values["begins-with"], HasServedClients: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"),
 			Deleting: has("deleting"), Available: has("available"), ReadyMessage: "how it is", Revision: number(values["revision"]),
-			QuorumRecoveryApproved: has("confirmed"), NextRecoveryApprovalValue: "store/2", QuorumRecoveryInProgress: has("recovering"), QuorumRecovered: has("recovered"), PasswordRejected: has("locked"), FirstMemberHasServed: has("served"),
+			QuorumRecoveryApproved: has("confirmed"), NextRecoveryApprovalValue: "store/2", QuorumRecoveryInProgress: has("recovering"), QuorumRecovered: has("recovered"), PasswordRejected: has("locked"), FirstMemberHasServedClients: has("served"),
 			RecreatedOnExistingPVCs: has("unreported"), DataLost: has("lost"), PVCsTerminating: has("ending"), SpecError: values["invalid"],
 			HighestKeyspaceRevision: number(values["keyspace-revision"]), KeyspaceRevisionError: values["keyspaces-unknown"],
 		}
@@ -129,9 +129,9 @@ func parseLine(w *State, words []string, values map[string]string) error {
 			w.PreRestoreBackup.Failure = &Failure{"Unreachable", "why"}
 		}
 	case "missing":
-		w.MissingInput = &Failure{words[1], "what to bring"}
+		w.MissingObject = &Failure{words[1], "what to bring"}
 	case "carried-out":
-		w.AlreadyApplied = true
+		w.AlreadyExecuted = true
 	case "other":
 		w.ConflictingRestoreName = words[1]
 	case "claim":
@@ -139,7 +139,7 @@ func parseLine(w *State, words []string, values map[string]string) error {
 	case "mark":
 		w.FirstMemberPVCExists = true
 		w.ProgressMarker = &ProgressMarker{RestoreName: "r", Phase: plan.RestorePhase(values["phase"]), PhaseStartedAt: ago(values["since"]), PreRestoreRevision: number(values["above"])}
-		w.ProgressMarker.MemberHasServed, w.ProgressMarker.NoClientWrites = has("served"), has("unwritten")
+		w.ProgressMarker.MemberHasServedClients, w.ProgressMarker.NoClientWrites = has("served"), has("unwritten")
 		if has("undo") {
 			w.ProgressMarker.RollbackCause = &Failure{values["undo"], "why"}
 		}

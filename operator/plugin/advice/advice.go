@@ -23,8 +23,8 @@ type Finding struct {
 
 // Diagnose returns the cluster's problems with their remedies, the most urgent first. It returns none if no
 // action is needed.
-func Diagnose(f *Facts) []Finding {
-	all := slices.Concat(f.operatorFindings(), f.reconcileStateFindings(), f.podFindings(), f.conditionFindings(), f.keyspaceFindings(), f.backupFindings())
+func Diagnose(f *ObservedCluster) []Finding {
+	all := slices.Concat(f.diagnoseOperator(), f.diagnoseReconcileProgress(), f.diagnosePods(), f.diagnoseConditions(), f.diagnoseKeyspaces(), f.diagnoseBackups())
 	var out []Finding
 	for _, finding := range all {
 		if finding.Namespace == "" {
@@ -38,15 +38,15 @@ func Diagnose(f *Facts) []Finding {
 }
 
 // pluginCommandArgs returns the kubectl arguments that run a plugin subcommand on the cluster.
-func (f *Facts) pluginCommandArgs(command string, args ...string) []string {
+func (f *ObservedCluster) pluginCommandArgs(command string, args ...string) []string {
 	return append([]string{"metastore", command, f.Cluster.Name}, args...)
 }
 
-func (f *Facts) editSpecFinding(cause string) Finding {
+func (f *ObservedCluster) findingSuggestingSpecEdit(cause string) Finding {
 	return Finding{Cause: cause, Remedy: "Edit the cluster's spec to fix the cause.", KubectlArgs: []string{"edit", "metastorecluster", f.Cluster.Name}}
 }
 
-func (f *Facts) operatorFindings() []Finding {
+func (f *ObservedCluster) diagnoseOperator() []Finding {
 	const consequence = ", so failures are not repaired and this status may be stale"
 	switch {
 	case f.IsOperatorDown() && len(f.OperatorDeployments) > 0:
@@ -70,8 +70,8 @@ func (f *Facts) operatorFindings() []Finding {
 	return nil
 }
 
-// reconcileStateFindings explains why the cluster does not match its spec.
-func (f *Facts) reconcileStateFindings() []Finding {
+// diagnoseReconcileProgress explains why the cluster does not match its spec.
+func (f *ObservedCluster) diagnoseReconcileProgress() []Finding {
 	ready, stalled := f.Condition(v1alpha1.ConditionReady), f.Condition(v1alpha1.ConditionStalled)
 	restore := f.RunningRestore()
 	switch {
@@ -83,47 +83,47 @@ func (f *Facts) reconcileStateFindings() []Finding {
 			KubectlArgs: []string{"describe", "metastorerestore", restore.Name},
 		}}
 	case restore != nil:
-		return []Finding{runningRestoreFinding(restore)}
+		return []Finding{diagnoseRunningRestore(restore)}
 	case f.Cluster.Spec.Hibernated:
 		return []Finding{{Cause: "the cluster is hibernated, so no member is running", Remedy: "Resume the cluster.", KubectlArgs: f.pluginCommandArgs("resume")}}
 	case stalled.Status == metav1.ConditionTrue:
-		return []Finding{f.stalledFinding(stalled)}
+		return []Finding{f.diagnoseStalledCluster(stalled)}
 	case ready.Status == "" || ready.Status == metav1.ConditionTrue:
 		return nil
 	case ready.Reason == plan.ReasonQuorumLost && f.currentOperation().Type != v1alpha1.OperationRecover:
-		return []Finding{f.quorumLostFinding(ready.Message)}
+		return []Finding{f.diagnoseQuorumLoss(ready.Message)}
 	case ready.Reason == plan.ReasonVolumeFull:
-		return []Finding{f.volumeFullFinding(ready.Message, f.currentOperation().Member)}
-	case f.currentOperation().Type != v1alpha1.OperationReplace && f.currentOperation().Type != v1alpha1.OperationRecover && len(f.podFindings()) > 0:
+		return []Finding{f.diagnoseFullVolume(ready.Message, f.currentOperation().Member)}
+	case f.currentOperation().Type != v1alpha1.OperationReplace && f.currentOperation().Type != v1alpha1.OperationRecover && len(f.diagnosePods()) > 0:
 		// Do not tell the user to wait while pods are failing, because those pods are reported separately
 		// with a fix.
 		return nil
-	case f.awaitsPodDeletion():
+	case f.updateRequiresManualPodDeletion():
 		return []Finding{{
 			Cause: ready.Message + ", and spec.update.strategy is OnDelete", Remedy: "Delete the outdated pods one at a time, waiting " +
 				"for each replacement to become ready.",
 			KubectlArgs: []string{"get", "pods", "--selector=" + f.Cluster.Status.Selector, "--label-columns=controller-revision-hash"},
 		}}
 	case !f.isConditionTrue(v1alpha1.ConditionReconciling):
-		return []Finding{f.describeClusterFinding(ready.Message)}
+		return []Finding{f.findingSuggestingDescribe(ready.Message)}
 	}
 	return []Finding{{Cause: ready.Message, Remedy: "Wait. The operator is reconciling the cluster."}}
 }
 
-// awaitsPodDeletion reports whether the latest spec takes effect only after the user deletes the pods.
-func (f *Facts) awaitsPodDeletion() bool {
+// updateRequiresManualPodDeletion reports whether the latest spec takes effect only after the user deletes the pods.
+func (f *ObservedCluster) updateRequiresManualPodDeletion() bool {
 	u := f.Cluster.Spec.Update
 	return u != nil && u.Strategy == v1alpha1.UpdateOnDelete && !f.isConditionTrue(v1alpha1.ConditionUpToDate) && !f.isConditionTrue(v1alpha1.ConditionReconciling)
 }
 
-func (f *Facts) currentOperation() v1alpha1.OperationStatus {
+func (f *ObservedCluster) currentOperation() v1alpha1.OperationStatus {
 	if o := f.Cluster.Status.Operation; o != nil {
 		return *o
 	}
 	return v1alpha1.OperationStatus{}
 }
 
-func runningRestoreFinding(r *v1alpha1.MetaStoreRestore) Finding {
+func diagnoseRunningRestore(r *v1alpha1.MetaStoreRestore) Finding {
 	if c := FindCondition(r.Status.Conditions, v1alpha1.ConditionStalled); c.Status == metav1.ConditionTrue {
 		return Finding{
 			Cause: fmt.Sprintf("restore %s is stalled: %s", r.Name, c.Message), Remedy: "Fix the cause, or delete the restore to cancel it.",
@@ -133,37 +133,37 @@ func runningRestoreFinding(r *v1alpha1.MetaStoreRestore) Finding {
 	return Finding{Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name, FindCondition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Remedy: "Wait for the restore to finish."}
 }
 
-// stalledFinding returns the remedy for a problem that the operator cannot fix by itself.
-func (f *Facts) stalledFinding(c metav1.Condition) Finding {
+// diagnoseStalledCluster returns the remedy for a problem that the operator cannot fix by itself.
+func (f *ObservedCluster) diagnoseStalledCluster(c metav1.Condition) Finding {
 	switch c.Reason {
 	case plan.ReasonQuorumLost:
-		return f.quorumLostFinding(c.Message)
+		return f.diagnoseQuorumLoss(c.Message)
 	case plan.ReasonDataDirEmpty, plan.ReasonDataDirMismatch, plan.ReasonDataCorrupt, plan.ReasonVolumeLost, plan.ReasonNodeLost:
-		return f.dataLostFinding(c)
+		return f.diagnoseDataLoss(c)
 	case plan.ReasonNoSpace:
-		return f.quotaExceededFinding(c.Message)
+		return f.diagnoseExceededQuota(c.Message)
 	case plan.ReasonVolumeFull:
-		return f.volumeFullFinding(c.Message, f.currentOperation().Member)
+		return f.diagnoseFullVolume(c.Message, f.currentOperation().Member)
 	case plan.ReasonUnmanagedMember:
-		return f.memberWithoutPodFinding(c.Message)
+		return f.diagnoseMemberWithoutPod(c.Message)
 	case plan.ReasonMemberStarting, plan.ReasonMemberUnhealthy:
-		if pods := f.podFindings(); len(pods) > 0 {
+		if pods := f.diagnosePods(); len(pods) > 0 {
 			return pods[0]
 		}
 		return Finding{Cause: c.Message, Remedy: "Check the members' logs.", KubectlArgs: f.pluginCommandArgs("logs")}
 	case plan.ReasonConfigInvalid, plan.ReasonDataFormatTooNew, plan.ReasonStorageClassMissing:
-		return f.editSpecFinding(c.Message)
+		return f.findingSuggestingSpecEdit(c.Message)
 	}
-	return f.describeClusterFinding(c.Message)
+	return f.findingSuggestingDescribe(c.Message)
 }
 
-func (f *Facts) describeClusterFinding(cause string) Finding {
+func (f *ObservedCluster) findingSuggestingDescribe(cause string) Finding {
 	return Finding{Cause: cause, Remedy: "Fix the cause. The cluster's events may have more details.", KubectlArgs: []string{"describe", "metastorecluster", f.Cluster.Name}}
 }
 
-// conditionFindings reports the problems in conditions such as ConfigValid and TLSReady, which can occur even
+// diagnoseConditions reports the problems in conditions such as ConfigValid and TLSReady, which can occur even
 // while the cluster is Ready.
-func (f *Facts) conditionFindings() (all []Finding) {
+func (f *ObservedCluster) diagnoseConditions() (all []Finding) {
 	for _, conditionType := range []string{
 		v1alpha1.ConditionConfigValid, v1alpha1.ConditionTLSReady, v1alpha1.ConditionAuthReady,
 		v1alpha1.ConditionKeyspacesReady, v1alpha1.ConditionNetworkPolicyReady,
@@ -171,7 +171,7 @@ func (f *Facts) conditionFindings() (all []Finding) {
 		c := f.Condition(conditionType)
 		warns := c.Reason == plan.ReasonCertificateExpiring
 		if warns || c.Status == metav1.ConditionFalse && !f.isConditionTrue(v1alpha1.ConditionReconciling) && !f.Cluster.Spec.Hibernated {
-			all = append(all, f.describeClusterFinding(c.Message))
+			all = append(all, f.findingSuggestingDescribe(c.Message))
 		}
 	}
 	return all

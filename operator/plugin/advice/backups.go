@@ -10,12 +10,12 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-func (f *Facts) backupFindings() (all []Finding) {
+func (f *ObservedCluster) diagnoseBackups() (all []Finding) {
 	if !f.isConditionTrue(v1alpha1.ConditionAvailable) {
 		return nil
 	}
 	if c := f.Condition(v1alpha1.ConditionBackupCurrent); c.Status == metav1.ConditionFalse {
-		all = append(all, f.overdueBackupFinding(c))
+		all = append(all, f.diagnoseOverdueBackup(c))
 	}
 	for _, s := range f.BackupSchedules {
 		if c := FindCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent); c.Status == metav1.ConditionFalse && !s.Spec.Suspend {
@@ -31,9 +31,9 @@ func (f *Facts) backupFindings() (all []Finding) {
 	return all
 }
 
-// overdueBackupFinding returns the remedy for an overdue scheduled backup. It recommends triggering the
+// diagnoseOverdueBackup returns the remedy for an overdue scheduled backup. It recommends triggering the
 // schedule, because a manually created backup does not count toward the BackupCurrent condition.
-func (f *Facts) overdueBackupFinding(c metav1.Condition) Finding {
+func (f *ObservedCluster) diagnoseOverdueBackup(c metav1.Condition) Finding {
 	words := strings.FieldsFunc(c.Message, func(r rune) bool { return strings.ContainsRune(" ,;:", r) })
 	i := slices.IndexFunc(f.BackupSchedules, func(s v1alpha1.MetaStoreBackupSchedule) bool {
 		return len(f.BackupSchedules) == 1 || slices.Contains(words, s.Name)

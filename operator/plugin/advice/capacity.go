@@ -22,9 +22,9 @@ func doubleSize(bytes int64) *resource.Quantity {
 	return resource.NewQuantity((2*bytes+mib-1)/mib*mib, resource.BinarySI)
 }
 
-// quotaExceededFinding recommends doubling the quota, and also increasing the volume size and memory limit if
+// diagnoseExceededQuota recommends doubling the quota, and also increasing the volume size and memory limit if
 // the new quota requires it.
-func (f *Facts) quotaExceededFinding(cause string) Finding {
+func (f *ObservedCluster) diagnoseExceededQuota(cause string) Finding {
 	spec, tuned := f.Cluster.Spec.DeepCopy(), f.Cluster.Status.EffectiveTuning
 	if spec.Server == nil {
 		spec.Server = &v1alpha1.ServerSpec{}
@@ -36,7 +36,7 @@ func (f *Facts) quotaExceededFinding(cause string) Finding {
 	// suggest another increase.
 	awaitsRestart := !f.isConditionTrue(v1alpha1.ConditionUpToDate)
 	if tuned == nil || followsVolume || awaitsRestart {
-		return f.editSpecFinding(cause)
+		return f.findingSuggestingSpecEdit(cause)
 	}
 	quota := doubleSize(tuned.QuotaBackendBytes)
 	requiredSize := resource.NewQuantity(quotaHeadroomFactor*quota.Value(), resource.BinarySI)
@@ -51,13 +51,13 @@ func (f *Facts) quotaExceededFinding(cause string) Finding {
 	return Finding{Cause: cause, Remedy: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", KubectlArgs: f.pluginCommandArgs("grow", args...)}
 }
 
-// volumeFullFinding recommends doubling the size of a full volume, unless the volume may already have been
+// diagnoseFullVolume recommends doubling the size of a full volume, unless the volume may already have been
 // expanded since the member exited. A needless expansion cannot be undone, because volumes cannot be shrunk.
-func (f *Facts) volumeFullFinding(cause, member string) Finding {
+func (f *ObservedCluster) diagnoseFullVolume(cause, member string) Finding {
 	name := resources.DataVolumeName + "-" + member
 	i := slices.IndexFunc(f.MemberPVCs, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name })
 	if i < 0 || f.Cluster.Spec.Storage.AutoGrow != nil {
-		return f.editSpecFinding(cause)
+		return f.findingSuggestingSpecEdit(cause)
 	}
 	capacity := f.MemberPVCs[i].Status.Capacity.Storage()
 	if capacity.Cmp(f.Cluster.Spec.Storage.Size) < 0 {

@@ -11,25 +11,25 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// quorumLostFinding returns the remedy for a cluster without quorum. It recommends a step that loses data
+// diagnoseQuorumLoss returns the remedy for a cluster without quorum. It recommends a step that loses data
 // only if the operator is certain that quorum cannot be regained.
-func (f *Facts) quorumLostFinding(cause string) Finding {
+func (f *ObservedCluster) diagnoseQuorumLoss(cause string) Finding {
 	lossIsPermanent := f.Condition(v1alpha1.ConditionAvailable).Reason == plan.ReasonDataLost
-	pods := f.podFindings()
+	pods := f.diagnosePods()
 	// Look for a member that ran out of disk space or memory. That is a common cause of quorum loss, because
 	// all members store the same data and hit the limit at about the same time.
 	starvedIndex := slices.IndexFunc(pods, func(p Finding) bool { return p.needsMoreMemoryOrDisk })
 	switch {
 	case f.AllMembersLost():
-		return f.restoreNeededFinding(cause)
+		return f.recommendRestore(cause)
 	case starvedIndex >= 0:
 		return pods[starvedIndex]
 	// An older operator does not report status.lostQuorum, so there is not enough information to recommend a
 	// specific remedy.
 	case lossIsPermanent && f.Cluster.Status.LostQuorum == nil:
-		return f.describeClusterFinding(cause)
-	case lossIsPermanent && f.BestSurvivingMember() != "" && !f.HasUnreachableMembers():
-		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. Writes that reached only the lost members will be lost.", f.BestSurvivingMember())
+		return f.findingSuggestingDescribe(cause)
+	case lossIsPermanent && f.MostUpToDateSurvivingMember() != "" && !f.HasUnreachableMembers():
+		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. Writes that reached only the lost members will be lost.", f.MostUpToDateSurvivingMember())
 		return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("recover")}
 	case lossIsPermanent:
 		step := "An unreachable member may have the newest data. Bring it back first. Use `kubectl metastore recover` or `restore` only if you cannot."
@@ -39,8 +39,8 @@ func (f *Facts) quorumLostFinding(cause string) Finding {
 	return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("members")}
 }
 
-// dataLostFinding returns the remedy for a member whose data is missing, corrupt or from another cluster.
-func (f *Facts) dataLostFinding(c metav1.Condition) Finding {
+// diagnoseDataLoss returns the remedy for a member whose data is missing, corrupt or from another cluster.
+func (f *ObservedCluster) diagnoseDataLoss(c metav1.Condition) Finding {
 	name, status := f.currentOperation().Member, f.Cluster.Status
 	i := slices.IndexFunc(status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == name && m.ID != "" })
 	repair := f.Cluster.Spec.Repair
@@ -51,13 +51,13 @@ func (f *Facts) dataLostFinding(c metav1.Condition) Finding {
 			KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "remove", status.Members[i].ID),
 		}
 	case f.AllMembersLost():
-		return f.restoreNeededFinding(c.Message)
+		return f.recommendRestore(c.Message)
 	}
-	return f.describeClusterFinding(c.Message)
+	return f.findingSuggestingDescribe(c.Message)
 }
 
-// restoreNeededFinding recommends restoring from the most recent backup or change archive.
-func (f *Facts) restoreNeededFinding(cause string) Finding {
+// recommendRestore recommends restoring from the most recent backup or change archive.
+func (f *ObservedCluster) recommendRestore(cause string) Finding {
 	out := Finding{Cause: cause, Remedy: "No backup of this cluster was found. Recover the volumes, or create a MetaStoreRestore " +
 		"that refers to a backup artifact."}
 	var newest time.Time
@@ -81,7 +81,7 @@ func (f *Facts) restoreNeededFinding(cause string) Finding {
 	return out
 }
 
-func (f *Facts) memberWithoutPodFinding(cause string) Finding {
+func (f *ObservedCluster) diagnoseMemberWithoutPod(cause string) Finding {
 	if len(f.MemberIDsWithoutPod) == 0 {
 		return Finding{Cause: cause, Remedy: "Look up the member's ID.", KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "list")}
 	}

@@ -17,9 +17,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Facts holds everything that the plugin has read about a cluster: the MetaStoreCluster, its pods, PVCs,
+// ObservedCluster holds everything that the plugin has read about a cluster: the MetaStoreCluster, its pods, PVCs,
 // keyspaces and backups, and the operator's Deployments.
-type Facts struct {
+type ObservedCluster struct {
 	Cluster    *v1alpha1.MetaStoreCluster
 	MemberPods []corev1.Pod
 	MemberPVCs []corev1.PersistentVolumeClaim
@@ -53,7 +53,7 @@ type LiveKeyspace struct {
 }
 
 // Condition returns the cluster's condition of the given type, or the zero value if it is not set.
-func (f *Facts) Condition(conditionType string) metav1.Condition {
+func (f *ObservedCluster) Condition(conditionType string) metav1.Condition {
 	return FindCondition(f.Cluster.Status.Conditions, conditionType)
 }
 
@@ -65,12 +65,12 @@ func FindCondition(all []metav1.Condition, conditionType string) metav1.Conditio
 	return metav1.Condition{}
 }
 
-func (f *Facts) isConditionTrue(conditionType string) bool {
+func (f *ObservedCluster) isConditionTrue(conditionType string) bool {
 	return meta.IsStatusConditionTrue(f.Cluster.Status.Conditions, conditionType)
 }
 
 // CompleteBackups returns the backups that can be restored, newest first.
-func (f *Facts) CompleteBackups() []v1alpha1.MetaStoreBackup {
+func (f *ObservedCluster) CompleteBackups() []v1alpha1.MetaStoreBackup {
 	all := slices.DeleteFunc(slices.Clone(f.Backups), func(b v1alpha1.MetaStoreBackup) bool {
 		return b.Status.Manifest == nil || b.DeletionTimestamp != nil || !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)
 	})
@@ -81,13 +81,13 @@ func (f *Facts) CompleteBackups() []v1alpha1.MetaStoreBackup {
 }
 
 // IsFromOtherCluster reports whether a complete backup has a different cluster ID than the cluster.
-func (f *Facts) IsFromOtherCluster(b *v1alpha1.MetaStoreBackup) bool {
+func (f *ObservedCluster) IsFromOtherCluster(b *v1alpha1.MetaStoreBackup) bool {
 	clusterID, backupClusterID := f.Cluster.Status.ClusterID, b.Status.Manifest.ClusterID
 	return clusterID != "" && backupClusterID != "" && clusterID != backupClusterID
 }
 
 // RunningRestore returns a restore that has neither completed nor failed, or nil if there is none.
-func (f *Facts) RunningRestore() *v1alpha1.MetaStoreRestore {
+func (f *ObservedCluster) RunningRestore() *v1alpha1.MetaStoreRestore {
 	for i, r := range f.Restores {
 		if c := r.Status.Conditions; !meta.IsStatusConditionTrue(c, v1alpha1.ConditionComplete) && !meta.IsStatusConditionTrue(c, v1alpha1.ConditionFailed) {
 			return &f.Restores[i]
@@ -96,9 +96,9 @@ func (f *Facts) RunningRestore() *v1alpha1.MetaStoreRestore {
 	return nil
 }
 
-// BestSurvivingMember returns the most up-to-date member of a cluster that has lost quorum, from which a new
+// MostUpToDateSurvivingMember returns the most up-to-date member of a cluster that has lost quorum, from which a new
 // cluster would be forced. It returns "" if the operator reports none.
-func (f *Facts) BestSurvivingMember() string {
+func (f *ObservedCluster) MostUpToDateSurvivingMember() string {
 	if q := f.Cluster.Status.LostQuorum; q != nil {
 		return q.Survivor
 	}
@@ -107,19 +107,19 @@ func (f *Facts) BestSurvivingMember() string {
 
 // HasUnreachableMembers reports whether a cluster without quorum has members that do not respond but may
 // still have their data. It also returns true if the operator is too old to report this.
-func (f *Facts) HasUnreachableMembers() bool {
+func (f *ObservedCluster) HasUnreachableMembers() bool {
 	q := f.Cluster.Status.LostQuorum
 	return q == nil || q.Silent > 0
 }
 
 // AllMembersLost reports whether the operator is certain that every member has lost its data.
-func (f *Facts) AllMembersLost() bool {
+func (f *ObservedCluster) AllMembersLost() bool {
 	q := f.Cluster.Status.LostQuorum
 	return q != nil && q.Members > 0 && q.Lost == q.Members
 }
 
 // IsOperatorDown reports whether it is certain that no operator is running.
-func (f *Facts) IsOperatorDown() bool {
+func (f *ObservedCluster) IsOperatorDown() bool {
 	running := slices.ContainsFunc(f.OperatorDeployments, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 })
 	return !running && (f.IsOperatorListComplete || len(f.OperatorDeployments) > 0)
 }

@@ -12,7 +12,7 @@ import (
 
 // KeyspaceReadiness returns the Ready condition of a keyspace. An alarm read from a member overrides the
 // operator's report, which may be stale.
-func (f *Facts) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav1.Condition {
+func (f *ObservedCluster) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav1.Condition {
 	i := slices.IndexFunc(f.LiveKeyspaces, func(s LiveKeyspace) bool { return s.Name == k.Status.Keyspace })
 	if i < 0 || len(f.LiveKeyspaces[i].Alarms) == 0 {
 		return FindCondition(k.Status.Conditions, v1alpha1.ConditionReady)
@@ -23,7 +23,7 @@ func (f *Facts) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav1.Conditio
 	return metav1.Condition{Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceFull, Message: "its quota is exceeded, so puts are rejected"}
 }
 
-func (f *Facts) keyspaceFindings() (all []Finding) {
+func (f *ObservedCluster) diagnoseKeyspaces() (all []Finding) {
 	// Do not report individual keyspaces while the whole cluster is unavailable.
 	if !f.isConditionTrue(v1alpha1.ConditionAvailable) {
 		return nil
@@ -55,7 +55,7 @@ func (f *Facts) keyspaceFindings() (all []Finding) {
 }
 
 // allowsKeyspaceQuota reports whether the cluster's keyspace limits permit a quota of this size.
-func (f *Facts) allowsKeyspaceQuota(bytes int64) bool {
+func (f *ObservedCluster) allowsKeyspaceQuota(bytes int64) bool {
 	k := f.Cluster.Spec.Keyspaces
 	return k == nil || k.Limits == nil || k.Limits.Quota == nil || k.Limits.Quota.Value() >= bytes
 }

@@ -56,7 +56,7 @@ func DescribePodProblem(pod *corev1.Pod) string {
 	return ""
 }
 
-func (f *Facts) podFindings() (all []Finding) {
+func (f *ObservedCluster) diagnosePods() (all []Finding) {
 	for _, pod := range f.MemberPods {
 		problem := DescribePodProblem(&pod)
 		if problem == "" {
@@ -65,7 +65,7 @@ func (f *Facts) podFindings() (all []Finding) {
 		finding := Finding{Cause: pod.Name + " " + problem, Remedy: "Check the pod's events.", KubectlArgs: []string{"describe", "pod", pod.Name}}
 		switch terminated := lastTermination(ServerContainerStatus(&pod)); {
 		case terminated != nil && terminated.ExitCode == plan.ExitCodeVolumeFull:
-			finding = f.volumeFullFinding(finding.Cause, pod.Name)
+			finding = f.diagnoseFullVolume(finding.Cause, pod.Name)
 			finding.needsMoreMemoryOrDisk = true
 		case terminated != nil && terminated.Reason == reasonOOMKilled && memoryLimitBytes(&pod) > 0:
 			finding.Remedy, finding.KubectlArgs = "Increase the members' memory limit.", f.pluginCommandArgs("grow", "--memory="+doubleSize(memoryLimitBytes(&pod)).String())

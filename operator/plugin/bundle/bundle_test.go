@@ -104,8 +104,8 @@ func TestRedactEvent(t *testing.T) {
 
 func TestUnrelatedEventsAreExcluded(t *testing.T) {
 	c := &Collector{
-		ClusterFacts: &advice.Facts{Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "store"}}},
-		addedObjects: map[string]bool{"MetaStoreCluster/a/store": true, "MetaStoreRestore/a/back": true},
+		ObservedCluster: &advice.ObservedCluster{Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "store"}}},
+		addedObjects:    map[string]bool{"MetaStoreCluster/a/store": true, "MetaStoreRestore/a/back": true},
 	}
 	for object, want := range map[string]bool{
 		"MetaStoreCluster a store": true, "Pod a store-4": true, "PersistentVolumeClaim a data-store-4": true, "Pod a back-verify-x2x4z": true,

@@ -25,8 +25,8 @@ func unstructuredResource(group, resource string) kubeapi.UnstructuredResource {
 }
 
 var (
-	// managedResources are the resource types that the operator creates, except Secrets.
-	managedResources = []kubeapi.UnstructuredResource{
+	// operatorManagedResources are the resource types that the operator creates, except Secrets.
+	operatorManagedResources = []kubeapi.UnstructuredResource{
 		unstructuredResource("apps", "statefulsets"), unstructuredResource("apps", "deployments"), unstructuredResource("batch", "jobs"), podResource, pvcResource,
 		unstructuredResource("", "services"), unstructuredResource("", "configmaps"), unstructuredResource("discovery.k8s.io", "endpointslices"),
 		unstructuredResource("policy", "poddisruptionbudgets"), unstructuredResource("networking.k8s.io", "networkpolicies"),
@@ -37,10 +37,10 @@ var (
 // Collector adds a cluster's Kubernetes objects, events, logs and metrics to a bundle. It records errors in
 // the bundle and continues.
 type Collector struct {
-	KubeClient   *kubeapi.Client
-	ClusterFacts *advice.Facts
-	OperatorPods []corev1.Pod
-	Bundle       *Bundle
+	KubeClient      *kubeapi.Client
+	ObservedCluster *advice.ObservedCluster
+	OperatorPods    []corev1.Pod
+	Bundle          *Bundle
 	// LogProgress is called with progress messages.
 	LogProgress func(format string, args ...any)
 
@@ -55,8 +55,8 @@ func (c *Collector) Collect(ctx context.Context) {
 	c.LogProgress("Collecting objects and events.")
 	c.addCustomResources(ctx)
 	selector := c.managedObjectSelector()
-	clusterNamespace := c.ClusterFacts.Cluster.Namespace
-	for _, k := range managedResources {
+	clusterNamespace := c.ObservedCluster.Cluster.Namespace
+	for _, k := range operatorManagedResources {
 		c.addMatchingObjects(ctx, k, clusterNamespace, selector, nil)
 	}
 	c.addMatchingObjects(ctx, unstructuredResource("", "resourcequotas"), clusterNamespace, "", nil)
@@ -66,7 +66,7 @@ func (c *Collector) Collect(ctx context.Context) {
 	}
 	// Node events are in the default namespace.
 	namespaces := append(c.unreadyKeyspaceNamespaces(), clusterNamespace, metav1.NamespaceDefault)
-	for _, d := range c.ClusterFacts.OperatorDeployments {
+	for _, d := range c.ObservedCluster.OperatorDeployments {
 		c.addObjectByName(ctx, unstructuredResource("apps", "deployments"), d.Namespace, d.Name)
 		namespaces = append(namespaces, d.Namespace)
 	}
@@ -78,7 +78,7 @@ func (c *Collector) Collect(ctx context.Context) {
 	}
 	// The error is ignored, because addMatchingObjects has already listed the same pods and recorded any
 	// failure.
-	all, _ := kubeapi.Pods.List(ctx, c.KubeClient, c.ClusterFacts.Cluster.Namespace, selector)
+	all, _ := kubeapi.Pods.List(ctx, c.KubeClient, c.ObservedCluster.Cluster.Namespace, selector)
 	for _, pod := range append(all, c.OperatorPods...) {
 		if ctx.Err() == nil {
 			c.LogProgress("Collecting logs and metrics of %s.", pod.Name)
@@ -90,7 +90,7 @@ func (c *Collector) Collect(ctx context.Context) {
 
 // keyspaceNamesIn returns the names of the cluster's MetaStoreKeyspaces in a namespace.
 func (c *Collector) keyspaceNamesIn(namespace string) (names []string) {
-	for _, k := range c.ClusterFacts.Keyspaces {
+	for _, k := range c.ObservedCluster.Keyspaces {
 		if k.Namespace == namespace {
 			names = append(names, k.Name)
 		}
@@ -104,10 +104,10 @@ func (c *Collector) managedObjectSelector() string {
 	var terms []string
 	for label, value := range resources.InstanceLabels("") {
 		if value == "" {
-			value = strings.Join(append(slices.DeleteFunc(c.keyspaceNamesIn(c.ClusterFacts.Cluster.Namespace), func(name string) bool {
+			value = strings.Join(append(slices.DeleteFunc(c.keyspaceNamesIn(c.ObservedCluster.Cluster.Namespace), func(name string) bool {
 				_, err := labels.ValidatedSelectorFromSet(labels.Set{label: name})
 				return err != nil
-			}), c.ClusterFacts.Cluster.Name), ",")
+			}), c.ObservedCluster.Cluster.Name), ",")
 		}
 		terms = append(terms, fmt.Sprintf("%s in (%s)", label, value))
 	}
@@ -115,9 +115,9 @@ func (c *Collector) managedObjectSelector() string {
 }
 
 func (c *Collector) addCustomResources(ctx context.Context) {
-	cluster := c.ClusterFacts.Cluster
+	cluster := c.ObservedCluster.Cluster
 	c.addObjectByName(ctx, kubeapi.UnstructuredResource(kubeapi.Clusters), cluster.Namespace, cluster.Name)
-	for _, k := range c.ClusterFacts.Keyspaces {
+	for _, k := range c.ObservedCluster.Keyspaces {
 		c.addObjectByName(ctx, kubeapi.UnstructuredResource(kubeapi.Keyspaces), k.Namespace, k.Name)
 	}
 	for _, namespace := range append(c.unreadyKeyspaceNamespaces(), cluster.Namespace) {
@@ -135,8 +135,8 @@ func (c *Collector) addCustomResources(ctx context.Context) {
 // unreadyKeyspaceNamespaces returns the namespaces, other than the cluster's, that have a keyspace that is not
 // Ready. Healthy namespaces are skipped because there may be thousands.
 func (c *Collector) unreadyKeyspaceNamespaces() (all []string) {
-	for _, k := range c.ClusterFacts.Keyspaces {
-		if c.ClusterFacts.KeyspaceReadiness(&k).Status != metav1.ConditionTrue && k.Namespace != c.ClusterFacts.Cluster.Namespace && !slices.Contains(all, k.Namespace) {
+	for _, k := range c.ObservedCluster.Keyspaces {
+		if c.ObservedCluster.KeyspaceReadiness(&k).Status != metav1.ConditionTrue && k.Namespace != c.ObservedCluster.Cluster.Namespace && !slices.Contains(all, k.Namespace) {
 			all = append(all, k.Namespace)
 		}
 	}
@@ -145,7 +145,7 @@ func (c *Collector) unreadyKeyspaceNamespaces() (all []string) {
 
 func (c *Collector) usesCertManager() bool {
 	uses := func(s *v1alpha1.TLSSource) bool { return s != nil && s.CertManager != nil }
-	t := c.ClusterFacts.Cluster.Spec.TLS
+	t := c.ObservedCluster.Cluster.Spec.TLS
 	return t != nil && (t.Client != nil && uses(t.Client.Source) || t.Peer != nil && uses(t.Peer.Source))
 }
 
@@ -213,7 +213,7 @@ func (c *Collector) addObject(ctx context.Context, k kubeapi.UnstructuredResourc
 	case "ConfigMap":
 		// Include ConfigMap data only for the members' ConfigMap, because an unrelated ConfigMap could have
 		// the operator's labels.
-		if o.GetName() != resources.ConfigMapName(c.ClusterFacts.Cluster.Name) {
+		if o.GetName() != resources.ConfigMapName(c.ObservedCluster.Cluster.Name) {
 			delete(o.Object, "data")
 		}
 		delete(o.Object, "binaryData")
@@ -248,7 +248,7 @@ func (c *Collector) addEvents(ctx context.Context, namespace string) {
 // is in the bundle, is a member's pod or PVC, or is a Job, pod or ReplicaSet named after an owner in the
 // bundle.
 func (c *Collector) isRelatedToBundledObject(kind, namespace, name string) bool {
-	cluster := c.ClusterFacts.Cluster
+	cluster := c.ObservedCluster.Cluster
 	_, isMember := resources.ParsePodOrdinal(cluster.Name, strings.TrimPrefix(name, resources.DataVolumeName+"-"))
 	if c.addedObjects[path.Join(kind, namespace, name)] || isMember && namespace == cluster.Namespace {
 		return true

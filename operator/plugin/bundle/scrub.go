@@ -9,18 +9,18 @@ import (
 // redactedPlaceholder is the placeholder for redacted content.
 const redactedPlaceholder = "REMOVED"
 
-// keyLabelPattern matches the prefixes, such as "key:", after which the server prints a quoted etcd key in
+// loggedKeyPrefixPattern matches the prefixes, such as "key:", after which the server prints a quoted etcd key in
 // slow-request logs and in some errors.
-const keyLabelPattern = `\b((?:key|range_end|attach):? ?)`
+const loggedKeyPrefixPattern = `\b((?:key|range_end|attach):? ?)`
 
 var (
 	// quotedKeyPattern matches a quoted etcd key in the server's output, even if its closing quote was cut
 	// off.
-	quotedKeyPattern = regexp.MustCompile(keyLabelPattern + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
-	// doubleQuotedKeyPattern matches an etcd key in a message that was itself quoted, so that the key's
+	quotedKeyPattern = regexp.MustCompile(loggedKeyPrefixPattern + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
+	// escapedQuotedKeyPattern matches an etcd key in a message that was itself quoted, so that the key's
 	// quotes are escaped. The end of such a key is ambiguous, so the match extends to the end of the text.
-	doubleQuotedKeyPattern = regexp.MustCompile(`(?s)` + keyLabelPattern + `\\+".*`)
-	jsonStringPattern      = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	escapedQuotedKeyPattern = regexp.MustCompile(`(?s)` + loggedKeyPrefixPattern + `\\+".*`)
+	jsonStringPattern       = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
 // scrubStoreKeys replaces the etcd keys that a log line or error message quotes with a placeholder.
@@ -28,7 +28,7 @@ func scrubStoreKeys(text string) string {
 	if !strings.Contains(text, `"`) {
 		return text
 	}
-	return doubleQuotedKeyPattern.ReplaceAllString(quotedKeyPattern.ReplaceAllString(text, "${1}"+redactedPlaceholder), "${1}"+redactedPlaceholder)
+	return escapedQuotedKeyPattern.ReplaceAllString(quotedKeyPattern.ReplaceAllString(text, "${1}"+redactedPlaceholder), "${1}"+redactedPlaceholder)
 }
 
 // scrubStoreKeysByLine replaces the quoted etcd keys in each line of text with a placeholder. If a line ends

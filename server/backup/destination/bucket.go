@@ -31,7 +31,7 @@ const (
 	maxRequestAttempts = 12
 	// maxAccessCheckAttempts limits the attempts of the initial access check. It is lower than
 	// maxRequestAttempts, because failing at that stage loses no work.
-	maxProbeAttempts = 4
+	maxAccessCheckAttempts = 4
 	// maxRetryBackoff is the longest delay between two attempts of a request. Together, the attempts last
 	// about a minute, which an overloaded or restarting object store needs to recover.
 	maxRetryBackoff = 10 * time.Second
@@ -108,7 +108,7 @@ func (b *bucketStore) CheckAccess(ctx context.Context, _ bool) error {
 // probeAccess tests access by listing objects, because the error response to a HEAD request for the bucket does not
 // state the cause.
 func (b *bucketStore) probeAccess(ctx context.Context, c *regionClient) error {
-	for o := range listObjects(ctx, c.probeClient, b.name, minio.ListObjectsOptions{Prefix: b.rootPrefix(), MaxKeys: 1}) {
+	for o := range listObjects(ctx, c.accessCheckClient, b.name, minio.ListObjectsOptions{Prefix: b.rootPrefix(), MaxKeys: 1}) {
 		if o.Err != nil && c.region != "" {
 			return b.wrapError("access the bucket in region "+c.region, o.Err)
 		}
@@ -122,7 +122,7 @@ func (b *bucketStore) probeAccess(ctx context.Context, c *regionClient) error {
 
 // Put implements Store. The object becomes visible only when the upload is complete.
 func (b *bucketStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
-	source, size, o := NewErrRecordingReader(ctx, r), int64(-1), b.putOptions()
+	source, size, o := NewErrorCapturingReader(ctx, r), int64(-1), b.putOptions()
 	if buffered, ok := r.(*bytes.Reader); ok {
 		if path.Base(name) == ManifestFile {
 			return b.putManifest(ctx, name, buffered)
@@ -167,14 +167,14 @@ func (b *bucketStore) putManifest(ctx context.Context, name string, r *bytes.Rea
 		return minio.ToErrorResponse(err).StatusCode, err
 	}
 	status, err := upload(conditional)
-	for attempt := 1; status == http.StatusConflict && attempt < maxProbeAttempts; attempt++ {
+	for attempt := 1; status == http.StatusConflict && attempt < maxAccessCheckAttempts; attempt++ {
 		select {
 		case <-ctx.Done():
 		case <-time.After(conflictRetryDelay):
 		}
 		status, err = upload(conditional)
 	}
-	if isRejectionStatus(status) {
+	if isPermanentErrorStatus(status) {
 		existing, _, openErr := b.Open(ctx, name)
 		if openErr == nil {
 			_ = existing.Close() // the object was only opened, so a close error is harmless
@@ -193,9 +193,9 @@ func (b *bucketStore) putManifest(ctx context.Context, name string, r *bytes.Rea
 	return nil
 }
 
-// isRejectionStatus reports whether an HTTP status means that the object store rejected the request, as opposed to
+// isPermanentErrorStatus reports whether an HTTP status means that the object store rejected the request, as opposed to
 // being overloaded or failing internally.
-func isRejectionStatus(status int) bool {
+func isPermanentErrorStatus(status int) bool {
 	switch status {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
 		return false

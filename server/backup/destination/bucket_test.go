@@ -86,7 +86,7 @@ func TestManifestIsNotReplaced(t *testing.T) {
 // conditional write, not as an unconditional one.
 func TestManifestKeepsItsCondition(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, maxProbeAttempts}, {429, maxProbeAttempts}, {500, maxProbeAttempts}, {503, maxProbeAttempts}} {
+	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, maxAccessCheckAttempts}, {429, maxAccessCheckAttempts}, {500, maxAccessCheckAttempts}, {503, maxAccessCheckAttempts}} {
 		status, failures := tc.status, tc.failures
 		requests := 0
 		b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
@@ -102,7 +102,7 @@ func TestManifestKeepsItsCondition(t *testing.T) {
 				w.WriteHeader(status)
 			}
 		})
-		b.activeClient.Load().client = b.activeClient.Load().probeClient
+		b.activeClient.Load().client = b.activeClient.Load().accessCheckClient
 		err := b.Put(t.Context(), "b/"+ManifestFile, bytes.NewReader([]byte("{}")), 2)
 		if stored := requests > failures; stored != (err == nil) || stored != (failures == 1) {
 			t.Errorf("%d: after %d requests: %v", status, requests, err)

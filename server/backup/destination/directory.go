@@ -73,7 +73,7 @@ func (f *directoryStore) Put(ctx context.Context, name string, r io.Reader, _ in
 // writeTempFile copies r to the temporary file and syncs the file. It attaches a failure reason to an error
 // from reading r, so that the caller does not classify that error as a fault of the destination.
 func (f *directoryStore) writeTempFile(ctx context.Context, part *os.File, r io.Reader) error {
-	source := NewErrRecordingReader(ctx, r)
+	source := NewErrorCapturingReader(ctx, r)
 	_, err := io.CopyBuffer(&disk.SyncingWriter{File: part}, source, make([]byte, copyBufferBytes))
 	if err == nil {
 		err = part.Sync()

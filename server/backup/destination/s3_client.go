@@ -45,7 +45,7 @@ type regionClient struct {
 	region string
 	// client sends all requests except the initial access check, which uses accessCheckClient.
 	// accessCheckClient makes fewer retries, so that a misconfiguration is reported quickly.
-	client, probeClient *minio.Client
+	client, accessCheckClient *minio.Client
 }
 
 // newRegionClients returns the shared transport and a client for each region that the bucket may be in.
@@ -81,7 +81,7 @@ func (o S3Options) newRegionClients() (*s3Transport, []*regionClient, error) {
 		if c.client, err = connect(region, maxRequestAttempts); err != nil {
 			return nil, nil, err
 		}
-		if c.probeClient, err = connect(region, maxProbeAttempts); err != nil {
+		if c.accessCheckClient, err = connect(region, maxAccessCheckAttempts); err != nil {
 			return nil, nil, err
 		}
 		clients = append(clients, c)

@@ -6,20 +6,20 @@ import (
 	"io"
 )
 
-// ErrRecordingReader records the error of the underlying reader in Err, so that the caller of io.Copy can
+// ErrorCapturingReader records the error of the underlying reader in Err, so that the caller of io.Copy can
 // distinguish a read error from a write error.
-type ErrRecordingReader struct {
+type ErrorCapturingReader struct {
 	ctx context.Context // the context of the operation that uses this reader
 	r   io.Reader
 	Err error
 }
 
-// NewErrRecordingReader returns a reader of r that fails once ctx is canceled.
-func NewErrRecordingReader(ctx context.Context, r io.Reader) *ErrRecordingReader {
-	return &ErrRecordingReader{ctx: ctx, r: r}
+// NewErrorCapturingReader returns a reader of r that fails once ctx is canceled.
+func NewErrorCapturingReader(ctx context.Context, r io.Reader) *ErrorCapturingReader {
+	return &ErrorCapturingReader{ctx: ctx, r: r}
 }
 
-func (s *ErrRecordingReader) Read(b []byte) (int, error) {
+func (s *ErrorCapturingReader) Read(b []byte) (int, error) {
 	if s.Err = s.ctx.Err(); s.Err != nil {
 		return 0, s.Err
 	}

@@ -26,7 +26,7 @@ const (
 	memberNotReadyDelay = 100 * time.Millisecond
 	// pollDelayToLatencyRatio limits the load on the member. After each request, the archiver sleeps for this
 	// multiple of the request's latency, but no longer than the poll interval.
-	pollIdleTimeMultiplier = 4
+	pollDelayToLatencyRatio = 4
 	// targetBytesPerPoll is how many bytes of changes the archiver aims to fetch per request. Under heavy
 	// write load, the archiver shortens its poll interval to stay near this size. A member serves such small,
 	// recent batches twice as fast, because they are still in its CPU cache.
@@ -82,23 +82,23 @@ type archiverProgress struct {
 	RestoreDetectedAt time.Time `json:"historyBegan,omitzero"`
 	// ClusterFirstStartUnixMillis is when the cluster first started after it was created or restored, as last
 	// reported by a member. The archiver uses it to detect that the cluster was restored.
-	DataCreatedUnixMillis int64 `json:"dataSince,omitempty"`
+	ClusterFirstStartUnixMillis int64 `json:"dataSince,omitempty"`
 	// ArchivedDurationMillis is the total time for which changes have been archived since the archive was
 	// created. It excludes archiver outages and clock jumps, and never decreases.
-	TotalCoveredMillis int64 `json:"archivedMillis"`
+	ArchivedDurationMillis int64 `json:"archivedMillis"`
 	// BaseSnapshotStartedAt is when the latest base snapshot (a full copy of all keys) started.
 	BaseSnapshotStartedAt time.Time `json:"roundBegan"`
 	// BaseSnapshotBytes is the amount of data archived between the start and the completion of the latest base
 	// snapshot, or 0 while that snapshot is incomplete.
 	BaseSnapshotBytes int64 `json:"copyBytes"`
-	// BytesSinceBaseStart is the amount of data archived since the latest base snapshot started.
-	BytesSinceBaseStart int64 `json:"roundBytes"`
-	// NewestPointTime is the time of the newest recovery point.
-	NewestPointTime time.Time `json:"until,omitzero"`
-	// NewestPointRevision is the default keyspace's revision at the newest recovery point.
-	NewestPointRevision int64     `json:"revision"`
-	GapCount            int64     `json:"gaps"`
-	LastGapAt           time.Time `json:"lastGap,omitzero"`
+	// BytesSinceBaseSnapshotStart is the amount of data archived since the latest base snapshot started.
+	BytesSinceBaseSnapshotStart int64 `json:"roundBytes"`
+	// NewestRecoveryPointTime is the time of the newest recovery point.
+	NewestRecoveryPointTime time.Time `json:"until,omitzero"`
+	// NewestRecoveryPointRevision is the default keyspace's revision at the newest recovery point.
+	NewestRecoveryPointRevision int64     `json:"revision"`
+	GapCount                    int64     `json:"gaps"`
+	LastGapAt                   time.Time `json:"lastGap,omitzero"`
 }
 
 // Archiver continuously writes the changes of a cluster, or of a single keyspace, to a change archive.
@@ -121,7 +121,7 @@ type Archiver struct {
 	bufferedRecords []byte
 	// changedKeyspaces is the set of keyspaces that have changes in bufferedRecords. The map key is the ID
 	// that the keyspace was created with, which never changes.
-	changedKeyspaceOriginalIDs map[uint32]bool
+	changedKeyspaces map[uint32]bool
 	// pendingPack collects recently uploaded small segments, which will be merged into one object (a pack).
 	pendingPack segmentPack
 	// bytesSinceCheckpoint is the total size of the segments uploaded since the last checkpoint, a record
@@ -133,9 +133,9 @@ type Archiver struct {
 	writeRate                   writeRateEstimator
 	// pruneRequestCh wakes the goroutine that deletes expired data from the archive.
 	pruneRequestCh chan struct{}
-	// replacedSegmentsCh passes small segments to the pruning goroutine for deletion, after they have been merged
+	// segmentsToDeleteCh passes small segments to the pruning goroutine for deletion, after they have been merged
 	// into a larger object.
-	replacedSegmentsCh chan []segmentInfo
+	segmentsToDeleteCh chan []segmentInfo
 
 	mu               sync.Mutex
 	activeGeneration activeGeneration
@@ -145,8 +145,8 @@ type Archiver struct {
 // NewArchiver returns an archiver for a valid configuration.
 func NewArchiver(c ArchiverConfig) *Archiver {
 	return &Archiver{
-		config: c, archive: c.Archive, now: time.Now, pollInterval: maxPollInterval, segmentsPerPack: segmentsPerPack, changeFeedClientID: rand.Uint64(), changedKeyspaceOriginalIDs: map[uint32]bool{},
-		pruneRequestCh: make(chan struct{}, 1), replacedSegmentsCh: make(chan []segmentInfo, maxPendingDeletions),
+		config: c, archive: c.Archive, now: time.Now, pollInterval: maxPollInterval, segmentsPerPack: segmentsPerPack, changeFeedClientID: rand.Uint64(), changedKeyspaces: map[uint32]bool{},
+		pruneRequestCh: make(chan struct{}, 1), segmentsToDeleteCh: make(chan []segmentInfo, maxPendingDeletions),
 	}
 }
 
@@ -202,7 +202,7 @@ func (a *Archiver) needsNewGeneration() bool {
 		return false
 	}
 	return a.currentGeneration().hasMissingPack || a.lastRecordAt.Sub(a.now()) > maxClockSkew || a.BaseSnapshotStartedAt.IsZero() ||
-		a.BaseSnapshotBytes > 0 && (a.now().Sub(a.BaseSnapshotStartedAt) >= a.config.BaseSnapshotInterval || a.BytesSinceBaseStart > max(maxChangesToBaseSizeRatio*a.BaseSnapshotBytes, earlyBaseSnapshotMinBytes))
+		a.BaseSnapshotBytes > 0 && (a.now().Sub(a.BaseSnapshotStartedAt) >= a.config.BaseSnapshotInterval || a.BytesSinceBaseSnapshotStart > max(maxChangesToBaseSizeRatio*a.BaseSnapshotBytes, earlyBaseSnapshotMinBytes))
 }
 
 // beginGeneration starts a new generation, which is a base snapshot plus the changes after it. It uploads all
@@ -229,7 +229,7 @@ func (a *Archiver) beginGeneration(ctx context.Context) {
 // after the last archived response.
 func (a *Archiver) mayHaveBeenRestored(at time.Time, r *metastorepb.ChangesResponse) bool {
 	return r.ClusterId != a.feedCursor.ClusterID ||
-		a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 && r.DataSince != a.DataCreatedUnixMillis && r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
+		a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 && r.DataSince != a.ClusterFirstStartUnixMillis && r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
 }
 
 // restartAfterClusterRestore discards all change feed positions and starts a new base snapshot. That snapshot
@@ -269,7 +269,7 @@ func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metas
 		a.restartAfterClusterRestore(ctx, at, r.ClusterId)
 		return 0, nil
 	}
-	a.DataCreatedUnixMillis, r.DataSince, r.DataAgeMillis = r.DataSince, 0, 0
+	a.ClusterFirstStartUnixMillis, r.DataSince, r.DataAgeMillis = r.DataSince, 0, 0
 	if r.More && len(r.Keyspaces)+len(r.Deleted) == 0 {
 		return memberNotReadyDelay, nil
 	}
@@ -280,9 +280,9 @@ func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metas
 	case r.More:
 		return 0, nil
 	case a.feedCursor.IsReadingBaseSnapshot():
-		return min(pollIdleTimeMultiplier*elapsed, a.pollInterval), nil
+		return min(pollDelayToLatencyRatio*elapsed, a.pollInterval), nil
 	default:
-		return min(max(a.writeRate.nextPollDelay(at, a.BytesSinceBaseStart), pollIdleTimeMultiplier*elapsed), max(a.pollInterval-elapsed, 0)), nil
+		return min(max(a.writeRate.nextPollDelay(at, a.BytesSinceBaseSnapshotStart), pollDelayToLatencyRatio*elapsed), max(a.pollInterval-elapsed, 0)), nil
 	}
 }
 
@@ -324,43 +324,43 @@ func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) 
 	if before == 0 {
 		a.openSegment.firstRecordAt, a.flushDeadline = at, a.now().Add(a.config.FlushInterval)
 		if a.openSegment.startsBaseSnapshot {
-			a.BaseSnapshotStartedAt, a.BaseSnapshotBytes, a.BytesSinceBaseStart = at, 0, 0
+			a.BaseSnapshotStartedAt, a.BaseSnapshotBytes, a.BytesSinceBaseSnapshotStart = at, 0, 0
 		}
 	}
-	a.advanceCoveredTime(at)
+	a.addArchivedDuration(at)
 	a.bufferedRecords, a.openSegment.lastRecordAt, a.lastRecordAt = records, at, at
-	a.BytesSinceBaseStart += int64(len(records) - before)
+	a.BytesSinceBaseSnapshotStart += int64(len(records) - before)
 	for _, origin := range r.Deleted {
-		a.changedKeyspaceOriginalIDs[origin], a.openSegment.hasGapOrKeyspaceDeletion = true, true
+		a.changedKeyspaces[origin], a.openSegment.hasGapOrKeyspaceDeletion = true, true
 	}
 	for _, k := range r.Keyspaces {
-		a.changedKeyspaceOriginalIDs[k.Position.Origin] = true
+		a.changedKeyspaces[k.Position.Origin] = true
 		if k.Beginning == metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP {
 			a.openSegment.hasGapOrKeyspaceDeletion = true
 			a.recordGap("changes that were not yet archived are no longer available from the members", "keyspace", k.Description.GetName())
 		}
 	}
-	if r.More || !a.feedCursor.HasAllKeys() {
+	if r.More || !a.feedCursor.HasReceivedAllKeys() {
 		return nil
 	}
-	a.NewestPointTime, a.NewestPointRevision = at, a.feedCursor.KeyspaceByOrigin(0).Position.Revision
+	a.NewestRecoveryPointTime, a.NewestRecoveryPointRevision = at, a.feedCursor.KeyspaceByOriginalID(0).Position.Revision
 	if a.BaseSnapshotBytes == 0 && !a.feedCursor.IsReadingBaseSnapshot() {
-		a.BaseSnapshotBytes, a.openSegment.completesBaseSnapshot = a.BytesSinceBaseStart, true
+		a.BaseSnapshotBytes, a.openSegment.completesBaseSnapshot = a.BytesSinceBaseSnapshotStart, true
 	}
 	return nil
 }
 
 // addArchivedDuration adds the time since the last archived response to ArchivedDurationMillis. It adds at
 // most MaxRecoveryPointLag, so that an archiver outage or a clock jump is not counted as archiving time.
-func (a *Archiver) advanceCoveredTime(next time.Time) {
+func (a *Archiver) addArchivedDuration(next time.Time) {
 	if a.lastRecordAt.IsZero() {
-		a.TotalCoveredMillis++
+		a.ArchivedDurationMillis++
 		return
 	}
 	if next.Sub(a.lastRecordAt) > maxClockSkew {
 		a.config.Logger.Warn("archiving was interrupted or the clock jumped ahead; this time does not count toward --keep", "from", a.lastRecordAt, "until", next)
 	}
-	a.TotalCoveredMillis += min(next.Sub(a.lastRecordAt), MaxRecoveryPointLag).Milliseconds()
+	a.ArchivedDurationMillis += min(next.Sub(a.lastRecordAt), MaxRecoveryPointLag).Milliseconds()
 }
 
 // recordGap logs and counts a gap (a period whose changes are missing from the archive), and publishes the

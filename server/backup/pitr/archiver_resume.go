@@ -24,14 +24,14 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := a.archive.writeLegacyReaderFence(ctx, legacy); err != nil {
+	if err := a.archive.writeFormatUpgradeMarker(ctx, legacy); err != nil {
 		return err
 	}
 	a.openSegment = segmentInfo{startsBaseSnapshot: true}
 	for _, d := range slices.Backward(dirs) {
 		all, err := a.archive.listSegmentsInDir(ctx, d.packsDir())
 		if err == nil {
-			all, err = a.archive.addRecentSegments(ctx, d, all, parentSegmentIDs(all), true)
+			all, err = a.archive.appendUnmergedSegments(ctx, d, all, parentSegmentIDs(all), true)
 		}
 		if err != nil {
 			return err
@@ -43,7 +43,7 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 	if legacy.newestSegment.id == 0 {
 		return nil
 	}
-	_, err = a.resumeAfterObjects(ctx, []segmentInfo{legacy.newestSegment})
+	_, err = a.resumeFromSegmentHeaders(ctx, []segmentInfo{legacy.newestSegment})
 	a.BaseSnapshotStartedAt = time.Time{} // force a new base snapshot, because segments in the new format 2 must start with one
 	if legacy.hasFutureSegments {         // The last segment may already have a successor with a future timestamp. Start a new chain, because a restore follows only one successor.
 		a.openSegment.parentID = 0
@@ -54,7 +54,7 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 // resumeGeneration makes the archiver continue an existing generation (a base snapshot and the changes after
 // it), given its directory and its objects.
 func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []segmentInfo) error {
-	a.TotalCoveredMillis = d.coveredMillisAtStart() // set this first, so that the next directory name sorts after d even if d turns out to be unreadable
+	a.ArchivedDurationMillis = d.archivedDurationAtStartMillis() // set this first, so that the next directory name sorts after d even if d turns out to be unreadable
 	generations := buildGenerations(all)
 	if len(generations) == 0 {
 		a.recordGap("the base snapshot is missing")
@@ -62,12 +62,12 @@ func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []
 	}
 	r := generations[0]
 	starts := r.scanStartIndexes()
-	if resumed, err := a.resumeAfterObjects(ctx, r.segments[starts[len(starts)-1]:]); !resumed {
+	if resumed, err := a.resumeFromSegmentHeaders(ctx, r.segments[starts[len(starts)-1]:]); !resumed {
 		return err
 	}
 	a.updateGeneration(func(active *activeGeneration) {
 		*active = activeGeneration{
-			dir: d, writtenPacks: slices.DeleteFunc(slices.Clone(r.segments), segmentInfo.isUnpacked), totalCoveredMillis: a.TotalCoveredMillis,
+			dir: d, writtenPacks: slices.DeleteFunc(slices.Clone(r.segments), segmentInfo.isUnmergedSegment), archivedDurationMillis: a.ArchivedDurationMillis,
 			hasMissingPack: newestSegment(all).lastRecordAt.After(r.endTime()), // if a segment is newer than the end of the unbroken chain, an object in between is missing
 		}
 	})
@@ -79,12 +79,12 @@ func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []
 // resumeFromSegmentHeaders restores the archiver's position in the change feed from the segment headers in
 // the given objects. The first header must list all keyspaces, because later headers may list only those that
 // changed. If an object is corrupt or has a newer format, it records a gap in the archive and returns false.
-func (a *Archiver) resumeAfterObjects(ctx context.Context, objects []segmentInfo) (resumed bool, err error) {
+func (a *Archiver) resumeFromSegmentHeaders(ctx context.Context, objects []segmentInfo) (resumed bool, err error) {
 	positions := map[uint32]storedFeedPosition{}
 	var last *storedSegment
 	var recent segmentPack
 	firstRecent := len(objects)
-	for firstRecent > 0 && objects[firstRecent-1].isUnpacked() {
+	for firstRecent > 0 && objects[firstRecent-1].isUnmergedSegment() {
 		firstRecent--
 	}
 	a.bytesSinceCheckpoint = 0
@@ -116,7 +116,7 @@ func (a *Archiver) resumeAfterObjects(ctx context.Context, objects []segmentInfo
 	a.archiverProgress, a.lastRecordAt, a.openSegment, a.pendingPack = last.archiverProgress, last.info.lastRecordAt, segmentInfo{parentID: last.info.id}, recent
 	a.feedCursor = changefeed.Cursor{ClusterID: last.ClusterID}
 	for _, p := range positions {
-		a.feedCursor.ResumeKeyspace(&metastorepb.ChangesPosition{Origin: p.KeyspaceOriginalID, Id: p.KeyspaceID, Revision: p.Revision, Sub: p.SubRevision, Sum: p.FirstChangeCRC, Copying: p.BaseSnapshotInProgress}, p.BaseSnapshotComplete)
+		a.feedCursor.ResumeKeyspace(&metastorepb.ChangesPosition{Origin: p.KeyspaceOriginalID, Id: p.KeyspaceID, Revision: p.Revision, Sub: p.SubRevision, Sum: p.FirstChangeChecksum, Copying: p.BaseSnapshotInProgress}, p.BaseSnapshotComplete)
 	}
 	if last.RecipientsFingerprint != a.recipientsFingerprint() { // the encryption key has changed: force a base snapshot, so that restoring newer data does not need the old key
 		a.BaseSnapshotStartedAt = time.Time{}

@@ -13,14 +13,14 @@ import (
 
 // ArchiverStatus reports the progress of an Archiver. It is served as JSON at /status.
 type ArchiverStatus struct {
-	// OldestPointTime is the time of the oldest recovery point that is known to exist.
-	OldestPointTime time.Time `json:"from,omitzero"`
-	// NewestPointTime is the time of the newest recovery point.
-	NewestPointTime time.Time `json:"until,omitzero"`
-	// NewestPointRevision is the default keyspace's revision at the newest recovery point.
-	NewestPointRevision int64     `json:"revision"`
-	GapCount            int64     `json:"gaps"`
-	LastGapAt           time.Time `json:"lastGap,omitzero"`
+	// OldestRecoveryPointTime is the time of the oldest recovery point that is known to exist.
+	OldestRecoveryPointTime time.Time `json:"from,omitzero"`
+	// NewestRecoveryPointTime is the time of the newest recovery point.
+	NewestRecoveryPointTime time.Time `json:"until,omitzero"`
+	// NewestRecoveryPointRevision is the default keyspace's revision at the newest recovery point.
+	NewestRecoveryPointRevision int64     `json:"revision"`
+	GapCount                    int64     `json:"gaps"`
+	LastGapAt                   time.Time `json:"lastGap,omitzero"`
 	// BaseSnapshotComplete is true if the archive has a full copy of every keyspace. It is false while a new
 	// keyspace is being copied, and while a keyspace is being copied again because some of its changes were
 	// lost.
@@ -47,7 +47,7 @@ func (a *Archiver) updateStatus(change func(*ArchiverStatus)) {
 // no records are buffered, so that the status reports only uploaded recovery points.
 func (a *Archiver) publishStatus() {
 	a.updateStatus(func(s *ArchiverStatus) {
-		s.NewestPointTime, s.NewestPointRevision, s.GapCount, s.LastGapAt, s.BaseSnapshotComplete = a.NewestPointTime, a.NewestPointRevision, a.GapCount, a.LastGapAt, a.feedCursor.HasAllKeys()
+		s.NewestRecoveryPointTime, s.NewestRecoveryPointRevision, s.GapCount, s.LastGapAt, s.BaseSnapshotComplete = a.NewestRecoveryPointTime, a.NewestRecoveryPointRevision, a.GapCount, a.LastGapAt, a.feedCursor.HasReceivedAllKeys()
 	})
 }
 
@@ -73,9 +73,9 @@ func (a *Archiver) StatusHandler() http.Handler {
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_from_timestamp_seconds", Help: "Unix time of the oldest recovery point in the change archive."},
-			func() float64 { return seconds(a.Status().OldestPointTime) }),
+			func() float64 { return seconds(a.Status().OldestRecoveryPointTime) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_until_timestamp_seconds", Help: "Unix time of the newest recovery point in the change archive."},
-			func() float64 { return seconds(a.Status().NewestPointTime) }),
+			func() float64 { return seconds(a.Status().NewestRecoveryPointTime) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "metastore_changes_gaps_total", Help: "Total number of gaps in the change archive, where " +
 			"changes were lost before they were archived."},
 			func() float64 { return float64(a.Status().GapCount) }),

@@ -26,7 +26,7 @@ const (
 	// keyspace's position in the change feed. Two checkpoints are at least this many archived bytes apart,
 	// multiplied by the number of keyspaces. A checkpoint takes about 100 bytes per keyspace, so the overhead
 	// stays a small, fixed fraction of the archive.
-	checkpointGapBytesPerKeyspace = 1600
+	checkpointIntervalBytesPerKeyspace = 1600
 	// maxPendingDeletions is the capacity of the queue for deleting segments that have been merged into a
 	// larger object. Each queue entry is one batch of segments. If the queue is full, the batch is not
 	// deleted until it expires.
@@ -56,9 +56,9 @@ func (p segmentPack) withSegment(s segmentInfo, encoded []byte) segmentPack {
 // archiver is writing. It is shared with the pruning goroutine, and guarded by Archiver.mu.
 type activeGeneration struct {
 	// dir is the generation's directory in the archive. It is empty until the first object has been uploaded.
-	dir                generationDir
-	writtenPacks       []segmentInfo
-	totalCoveredMillis int64
+	dir                    generationDir
+	writtenPacks           []segmentInfo
+	archivedDurationMillis int64
 	// hasMissingPack is true if one of the uploaded objects in writtenPacks no longer exists at the
 	// destination.
 	hasMissingPack bool
@@ -91,10 +91,10 @@ func (a *Archiver) endGeneration() (lost bool) {
 // the positions of all keyspaces, so that a search can start at this segment.
 func (a *Archiver) appendCheckpointIfDue(records []byte, at time.Time) ([]byte, error) {
 	a.openSegment.hasCheckpoint = false
-	if !a.openSegment.startsBaseSnapshot && (a.pendingPack.id != 0 || a.bytesSinceCheckpoint < checkpointGapBytesPerKeyspace*a.feedCursor.KeyspaceCount()) {
+	if !a.openSegment.startsBaseSnapshot && (a.pendingPack.id != 0 || a.bytesSinceCheckpoint < checkpointIntervalBytesPerKeyspace*a.feedCursor.KeyspaceCount()) {
 		return records, nil
 	}
-	checkpoint := a.feedCursor.CheckpointResponse()
+	checkpoint := a.feedCursor.EncodePositionsAsResponse()
 	if checkpoint == nil {
 		return records, nil
 	}
@@ -108,7 +108,7 @@ func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 	if len(a.bufferedRecords) == 0 {
 		return nil
 	}
-	for a.openSegment.id == 0 || a.openSegment.id == legacyReaderFenceID {
+	for a.openSegment.id == 0 || a.openSegment.id == formatUpgradeMarkerID {
 		a.openSegment.id = rand.Uint64()
 	}
 	encoded, err := encodeSegment(a.buildSegmentHeader(), a.bufferedRecords, a.config.AgeRecipients)
@@ -119,7 +119,7 @@ func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 	if s.startsBaseSnapshot || s.completesBaseSnapshot || len(a.bufferedRecords) >= segmentFlushThresholdBytes || len(encoded) >= largeSegmentBytes || len(p.encodedSegments) >= a.segmentsPerPack || p.sizeBytes >= packFlushThresholdBytes {
 		err = a.uploadPack(ctx, p)
 	} else {
-		s.dir = a.currentGeneration().dir.recentSegmentsDir(p.parentID)
+		s.dir = a.currentGeneration().dir.unmergedSegmentsDir(p.parentID)
 		if err = a.uploadObject(ctx, s, encoded); err == nil {
 			a.pendingPack, a.pendingPack.uploadedSegments = p, append(p.uploadedSegments, s)
 		}
@@ -128,7 +128,7 @@ func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 		return err
 	}
 	a.updateBytesSinceCheckpoint(s, len(encoded))
-	a.updateGeneration(func(r *activeGeneration) { r.totalCoveredMillis = a.TotalCoveredMillis })
+	a.updateGeneration(func(r *activeGeneration) { r.archivedDurationMillis = a.ArchivedDurationMillis })
 	if s.completesBaseSnapshot {
 		a.config.Logger.Info("base snapshot complete", "keyspaces", a.feedCursor.KeyspaceCount(), "bytes", a.BaseSnapshotBytes)
 	}
@@ -138,7 +138,7 @@ func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 		default:
 		}
 	}
-	a.openSegment, a.bufferedRecords, a.changedKeyspaceOriginalIDs = segmentInfo{parentID: s.id}, a.bufferedRecords[:0], map[uint32]bool{}
+	a.openSegment, a.bufferedRecords, a.changedKeyspaces = segmentInfo{parentID: s.id}, a.bufferedRecords[:0], map[uint32]bool{}
 	a.publishStatus()
 	return nil
 }
@@ -161,7 +161,7 @@ func (a *Archiver) flushPack(ctx context.Context) error {
 func (a *Archiver) uploadPack(ctx context.Context, p segmentPack) error {
 	dir := a.currentGeneration().dir
 	if p.startsBaseSnapshot {
-		dir = newGenerationDir(a.TotalCoveredMillis, p.segmentInfo)
+		dir = newGenerationDir(a.ArchivedDurationMillis, p.segmentInfo)
 	}
 	p.dir = dir.packsDir()
 	if err := a.uploadObject(ctx, p.segmentInfo, p.encodedSegments...); err != nil {
@@ -170,7 +170,7 @@ func (a *Archiver) uploadPack(ctx context.Context, p segmentPack) error {
 	a.updateGeneration(func(r *activeGeneration) { r.dir, r.writtenPacks = dir, append(r.writtenPacks, p.segmentInfo) })
 	if a.pendingPack = (segmentPack{}); len(p.uploadedSegments) > 0 {
 		select {
-		case a.replacedSegmentsCh <- p.uploadedSegments:
+		case a.segmentsToDeleteCh <- p.uploadedSegments:
 		default:
 		}
 	}
@@ -200,7 +200,7 @@ func (a *Archiver) buildSegmentHeader() *segmentHeader {
 	}
 	add := func(k *changefeed.KeyspaceProgress) {
 		p := k.Position
-		h.KeyspacePositions = append(h.KeyspacePositions, storedFeedPosition{KeyspaceOriginalID: p.Origin, KeyspaceID: p.Id, Revision: p.Revision, SubRevision: p.Sub, FirstChangeCRC: p.Sum, BaseSnapshotInProgress: p.Copying, BaseSnapshotComplete: k.HasAllKeys})
+		h.KeyspacePositions = append(h.KeyspacePositions, storedFeedPosition{KeyspaceOriginalID: p.Origin, KeyspaceID: p.Id, Revision: p.Revision, SubRevision: p.Sub, FirstChangeChecksum: p.Sum, BaseSnapshotInProgress: p.Copying, BaseSnapshotComplete: k.HasReceivedAllKeys})
 	}
 	if !h.ListsOnlyChangedKeyspaces {
 		for _, k := range a.feedCursor.Keyspaces() {
@@ -208,8 +208,8 @@ func (a *Archiver) buildSegmentHeader() *segmentHeader {
 		}
 		return h
 	}
-	for _, origin := range slices.Sorted(maps.Keys(a.changedKeyspaceOriginalIDs)) {
-		if k := a.feedCursor.KeyspaceByOrigin(origin); k != nil {
+	for _, origin := range slices.Sorted(maps.Keys(a.changedKeyspaces)) {
+		if k := a.feedCursor.KeyspaceByOriginalID(origin); k != nil {
 			add(k)
 		} else {
 			h.DeletedKeyspaceIDs = append(h.DeletedKeyspaceIDs, origin)

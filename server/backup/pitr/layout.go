@@ -22,7 +22,7 @@ import (
 //	GENERATION   ARCHIVED-20260102T150405.000Z-ID
 //	OBJECT       20260102T150405.000Z-9000ms-ID-PARENT[-full][-whole][-checkpoint][-break].changes
 //
-// ARCHIVED is archiverProgress.TotalCoveredMillis. The suffix -full marks the start of a base snapshot, and
+// ARCHIVED is archiverProgress.ArchivedDurationMillis. The suffix -full marks the start of a base snapshot, and
 // -whole its completion. For -checkpoint and -break, see segmentInfo.hasCheckpoint and
 // hasGapOrKeyspaceDeletion.
 //
@@ -33,10 +33,10 @@ import (
 // Only head.json is ever overwritten. Every other object names its predecessor (PARENT), so a delayed upload
 // or a second archiver merely creates a branch in the chain of objects.
 const (
-	archiveDirName        = "changes-2"
-	recentSegmentsDirName = "recent"
-	archiveHeadFileName   = "head.json"
-	objectNameTimeFormat  = "20060102T150405.000Z"
+	archiveDirName          = "changes-2"
+	unmergedSegmentsDirName = "recent"
+	archiveHeadFileName     = "head.json"
+	objectNameTimeFormat    = "20060102T150405.000Z"
 )
 
 // segmentInfo is the parsed name of an archive object. The object is either a single segment or a pack
@@ -59,7 +59,7 @@ type segmentInfo struct {
 	// hasGapOrKeyspaceDeletion is true if the segment records lost changes or the deletion of a keyspace. In
 	// all other segments, revisions never decrease.
 	hasCheckpoint, hasGapOrKeyspaceDeletion bool
-	// prefetchedContent holds the object's contents if prefetchRecentSegments has downloaded them.
+	// prefetchedContent holds the object's contents if prefetchUnmergedSegments has downloaded them.
 	prefetchedContent string
 }
 
@@ -87,9 +87,11 @@ func (s segmentInfo) fileName() string {
 // objectName returns the segment's full name at the destination, within the named archive.
 func (s segmentInfo) objectName(name string) string { return path.Join(name, s.dir, s.fileName()) }
 
-// isUnpacked reports whether the object is a small, individually uploaded segment, which the archiver will
+// isUnmergedSegment reports whether the object is a small, individually uploaded segment, which the archiver will
 // later merge with others into a pack.
-func (s segmentInfo) isUnpacked() bool { return path.Base(path.Dir(s.dir)) == recentSegmentsDirName }
+func (s segmentInfo) isUnmergedSegment() bool {
+	return path.Base(path.Dir(s.dir)) == unmergedSegmentsDirName
+}
 
 var segmentFileNamePattern = regexp.MustCompile(`^([0-9T.]+Z)-([0-9]{1,15})ms-([0-9a-f]{16})-([0-9a-f]{16})(-full)?(-whole)?(-checkpoint)?(-break)?\.changes$`)
 
@@ -133,7 +135,7 @@ func (d generationDir) sortKey() string {
 	return key
 }
 
-func (d generationDir) coveredMillisAtStart() int64 {
+func (d generationDir) archivedDurationAtStartMillis() int64 {
 	millis, _ := strconv.ParseInt(d.sortKey(), 10, 64) // isValid has verified that the key is numeric
 	return millis
 }
@@ -144,6 +146,6 @@ func (d generationDir) packsDir() string { return path.Join(archiveDirName, stri
 
 // unmergedSegmentsDir returns the directory for the small segments that were uploaded after the object with
 // the given ID and are still waiting to be merged. The path is relative to the archive's root.
-func (d generationDir) recentSegmentsDir(pack uint64) string {
-	return path.Join(d.packsDir(), recentSegmentsDirName, fmt.Sprintf("%016x", pack))
+func (d generationDir) unmergedSegmentsDir(pack uint64) string {
+	return path.Join(d.packsDir(), unmergedSegmentsDirName, fmt.Sprintf("%016x", pack))
 }

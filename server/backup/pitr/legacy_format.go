@@ -18,7 +18,7 @@ const legacyFormatDirName = "changes"
 // format 2. The marker is stored after the last format 1 segment, and makes MetaStore versions that support
 // only format 1 fail with an error. Without it, those versions would miss the newer changes and silently
 // restore stale data.
-const legacyReaderFenceID = math.MaxUint64
+const formatUpgradeMarkerID = math.MaxUint64
 
 // legacyArchiveSummary summarizes the part of an archive that is in the old format 1. That directory can hold
 // millions of objects, so the full listing is not kept in memory.
@@ -30,7 +30,7 @@ type legacyArchiveSummary struct {
 	hasFutureSegments bool
 	// newestFormatUpgradeMarker is the newest of the dummy objects that make older MetaStore versions reject
 	// the archive (see formatUpgradeMarkerID). It is the zero value if there is none.
-	newestFenceSegment segmentInfo
+	newestFormatUpgradeMarker segmentInfo
 	// baseSnapshotBoundaries lists the segments that start or complete a base snapshot, oldest first.
 	baseSnapshotBoundaries []segmentInfo
 }
@@ -46,9 +46,9 @@ func (a Archive) summarizeLegacySegments(ctx context.Context, now time.Time) (f 
 		switch {
 		case !ok:
 			return nil
-		case s.id == legacyReaderFenceID:
-			if s.firstRecordAt.After(f.newestFenceSegment.firstRecordAt) {
-				f.newestFenceSegment = s
+		case s.id == formatUpgradeMarkerID:
+			if s.firstRecordAt.After(f.newestFormatUpgradeMarker.firstRecordAt) {
+				f.newestFormatUpgradeMarker = s
 			}
 			return nil
 		case file > horizon:
@@ -66,7 +66,7 @@ func (a Archive) summarizeLegacySegments(ctx context.Context, now time.Time) (f 
 }
 
 func (f legacyArchiveSummary) isEmpty() bool {
-	return f.newestSegment.id == 0 && f.newestFenceSegment.id == 0 && !f.hasFutureSegments
+	return f.newestSegment.id == 0 && f.newestFormatUpgradeMarker.id == 0 && !f.hasFutureSegments
 }
 
 // forEachBaseSnapshot calls fn for each complete base snapshot, oldest first.
@@ -85,11 +85,11 @@ func (f legacyArchiveSummary) forEachBaseSnapshot(fn func(start, completedAt tim
 // writeFormatUpgradeMarker writes a dummy object in the new format 2 after the newest format 1 segment,
 // unless one is already there. Older MetaStore versions cannot parse the object, so they fail instead of
 // restoring stale data.
-func (a Archive) writeLegacyReaderFence(ctx context.Context, f legacyArchiveSummary) error {
-	if f.newestSegment.id == 0 || f.newestFenceSegment.parentID == f.newestSegment.id {
+func (a Archive) writeFormatUpgradeMarker(ctx context.Context, f legacyArchiveSummary) error {
+	if f.newestSegment.id == 0 || f.newestFormatUpgradeMarker.parentID == f.newestSegment.id {
 		return nil
 	}
 	at := f.newestSegment.lastRecordAt.Add(time.Millisecond)
-	fence, b := segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: legacyReaderFenceID, parentID: f.newestSegment.id, startsBaseSnapshot: true}, encodeObject(make([]byte, 4)) // add padding, so that older versions report an unsupported format rather than a truncated object
+	fence, b := segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: formatUpgradeMarkerID, parentID: f.newestSegment.id, startsBaseSnapshot: true}, encodeObject(make([]byte, 4)) // add padding, so that older versions report an unsupported format rather than a truncated object
 	return a.Store.Put(ctx, fence.objectName(a.Name), bytes.NewReader(b), int64(len(b)))
 }

@@ -25,7 +25,7 @@ import (
 // A listing starts at the oldest directory in order to skip deleted ones: some object stores keep listing
 // those, and others truncate the listing because of them. The newest directory lets a reader detect a
 // truncated listing. The file is only a hint; all generations are found even if it is stale or missing.
-type archiveHead struct {
+type archiveHeadFile struct {
 	FormatVersion    int           `json:"format"`
 	OldestGeneration generationDir `json:"oldest"`
 	NewestGeneration generationDir `json:"newest"`
@@ -37,7 +37,7 @@ const maxHeadFileBytes = 64 << 10
 func (a Archive) headFilePath() string { return path.Join(a.Name, archiveDirName, archiveHeadFileName) }
 
 // readHeadFile reads the archive's head.json. It returns the zero value if the file is missing or invalid.
-func (a Archive) readHeadFile(ctx context.Context) (h archiveHead, err error) {
+func (a Archive) readHeadFile(ctx context.Context) (h archiveHeadFile, err error) {
 	r, _, err := a.Store.Open(ctx, a.headFilePath())
 	if failure.ReasonOf(err) == failure.NotFound {
 		return h, nil
@@ -50,7 +50,7 @@ func (a Archive) readHeadFile(ctx context.Context) (h archiveHead, err error) {
 		return h, failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", a.headFilePath(), err))
 	}
 	if json.Unmarshal(b, &h) != nil || !h.OldestGeneration.isValid() || !h.NewestGeneration.isValid() {
-		return archiveHead{}, nil
+		return archiveHeadFile{}, nil
 	}
 	if h.FormatVersion > segmentFormatVersion {
 		return h, failure.Errorf(failure.NewerFormat, "change archive %q has format %d, but this version supports only up to %d; use a newer version", a.Name, h.FormatVersion, segmentFormatVersion)
@@ -58,7 +58,7 @@ func (a Archive) readHeadFile(ctx context.Context) (h archiveHead, err error) {
 	return h, nil
 }
 
-func (a Archive) writeHeadFile(ctx context.Context, h archiveHead) error {
+func (a Archive) writeHeadFile(ctx context.Context, h archiveHeadFile) error {
 	b, err := json.Marshal(h)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (a Archive) writeHeadFile(ctx context.Context, h archiveHead) error {
 
 // listGenerations returns the archive's generation directories (one per base snapshot), oldest first. If the
 // argument known is not empty, that directory is included even if the object store's listing omits it.
-func (a Archive) listGenerations(ctx context.Context, known generationDir) (dirs []generationDir, head archiveHead, err error) {
+func (a Archive) listGenerations(ctx context.Context, known generationDir) (dirs []generationDir, head archiveHeadFile, err error) {
 	if head, err = a.readHeadFile(ctx); err != nil {
 		return nil, head, err
 	}
@@ -86,7 +86,7 @@ func (a Archive) listGenerations(ctx context.Context, known generationDir) (dirs
 // listSegmentsInDir returns the objects in one directory of the archive, oldest first.
 func (a Archive) listSegmentsInDir(ctx context.Context, dir string) (all []segmentInfo, err error) {
 	err = a.Store.List(ctx, path.Join(a.Name, dir), "", func(file string, isDir bool) error {
-		if s, ok := parseSegmentFileName(file); ok && !isDir && s.id != legacyReaderFenceID {
+		if s, ok := parseSegmentFileName(file); ok && !isDir && s.id != formatUpgradeMarkerID {
 			s.dir = dir
 			all = append(all, s)
 		}
@@ -117,24 +117,24 @@ func parentSegmentIDs(all []segmentInfo) map[uint64]bool {
 // unmergedSegmentSearchDepth is how many of the newest generations, and how many of the newest merged objects
 // in each, are checked for small segments that have not been merged yet. Normally such segments follow only
 // the last merged object. With two archivers running at once, they can also follow an earlier one.
-const recentSegmentSearchDepth = 3
+const unmergedSegmentSearchDepth = 3
 
 // appendUnmergedSegments returns the merged objects (packs) in directory d together with the small segments
 // that have not been merged yet. The parents argument holds the IDs of the packs that have a successor. The
 // live argument is true if an archiver may still be writing to d.
 //
 // The packs are listed again at the end, because the archiver may have merged segments in the meantime.
-func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs []segmentInfo, parents map[uint64]bool, live bool) ([]segmentInfo, error) {
+func (a Archive) appendUnmergedSegments(ctx context.Context, d generationDir, packs []segmentInfo, parents map[uint64]bool, live bool) ([]segmentInfo, error) {
 	var packsToCheck []uint64
 	known := make(map[uint64]bool, len(packs))
 	for i, p := range packs {
-		if known[p.id] = true; !parents[p.id] || live && i >= len(packs)-recentSegmentSearchDepth {
+		if known[p.id] = true; !parents[p.id] || live && i >= len(packs)-unmergedSegmentSearchDepth {
 			packsToCheck = append(packsToCheck, p.id)
 		}
 	}
 	var err error
 	if live { // also list segments whose predecessor is absent, so that the caller can detect the missing object
-		err = a.Store.List(ctx, path.Join(a.Name, d.packsDir(), recentSegmentsDirName), "", func(name string, _ bool) error {
+		err = a.Store.List(ctx, path.Join(a.Name, d.packsDir(), unmergedSegmentsDirName), "", func(name string, _ bool) error {
 			if id, err := strconv.ParseUint(name, 16, 64); err == nil && !known[id] {
 				packsToCheck = append(packsToCheck, id)
 			}
@@ -143,7 +143,7 @@ func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs [
 	}
 	recent := map[uint64][]segmentInfo{}
 	for i := 0; i < len(packsToCheck) && err == nil; i++ {
-		recent[packsToCheck[i]], err = a.listSegmentsInDir(ctx, d.recentSegmentsDir(packsToCheck[i]))
+		recent[packsToCheck[i]], err = a.listSegmentsInDir(ctx, d.unmergedSegmentsDir(packsToCheck[i]))
 	}
 	if err != nil {
 		return nil, err
@@ -190,7 +190,7 @@ func listSegments(ctx context.Context, s destination.Store, name string) ([]segm
 	parents := parentSegmentIDs(slices.Concat(packs...))
 	var missing error
 	for i, d := range dirs {
-		objects, err := a.addRecentSegments(ctx, d, packs[i], parents, i >= len(dirs)-recentSegmentSearchDepth)
+		objects, err := a.appendUnmergedSegments(ctx, d, packs[i], parents, i >= len(dirs)-unmergedSegmentSearchDepth)
 		if err != nil {
 			return nil, err
 		}
@@ -217,11 +217,11 @@ func (a Archive) ListObjectNames(ctx context.Context) (names []string, err error
 // prefetchUnmergedSegments downloads the listed segments that have not been merged into a larger object yet,
 // which total a few megabytes at most. Otherwise the archiver could merge and delete them before a long
 // restore reads them.
-func (a Archive) prefetchRecentSegments(ctx context.Context, all []segmentInfo) error {
+func (a Archive) prefetchUnmergedSegments(ctx context.Context, all []segmentInfo) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(2 * readAheadObjectCount)
 	for i, s := range all {
-		if s.isUnpacked() {
+		if s.isUnmergedSegment() {
 			group.Go(func() error {
 				b, err := fetchObject(ctx, a.Store, a.Name, s)
 				all[i].prefetchedContent = string(b)
@@ -252,7 +252,7 @@ func (a Archive) loadSegments(ctx context.Context, targetTime time.Time) ([]segm
 			}
 			continue
 		}
-		if err := a.prefetchRecentSegments(ctx, all); failure.ReasonOf(err) != failure.NotFound || attempt == maxListAttempts {
+		if err := a.prefetchUnmergedSegments(ctx, all); failure.ReasonOf(err) != failure.NotFound || attempt == maxListAttempts {
 			return all, err
 		}
 		attempt++

@@ -176,7 +176,7 @@ func (m *model) restart() {
 // dropReplaced deletes the segments that packs have replaced, as the pruning goroutine does.
 func (m *model) dropReplaced() {
 	m.t.Helper()
-	must(m.t)(nil, ArchiverStepper{m.Archiver}.DeleteReplacedSegments(m.t.Context()))
+	must(m.t)(nil, ArchiverStepper{m.Archiver}.DeleteMergedSegments(m.t.Context()))
 }
 
 // respond returns the response to the archiver's next request.
@@ -191,7 +191,7 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 		}
 	}
 	for origin, k := range m.keyspaces {
-		was := m.feedCursor.KeyspaceByOrigin(origin)
+		was := m.feedCursor.KeyspaceByOriginalID(origin)
 		if was != nil && !k.gap && was.Position.Revision == k.revision && was.Position.Description != 0 && !was.Position.Copying {
 			continue
 		}
@@ -204,7 +204,7 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 		default:
 			c.AfterRevision, c.Position.Copying = was.Position.Revision, was.Position.Copying
 		}
-		if changefeed.RestartsStream(c) || was.Position.Description == 0 {
+		if changefeed.RestartsChangeFeed(c) || was.Position.Description == 0 {
 			c.Description = &metastorepb.KeyspaceDescription{Name: k.name}
 		}
 		if c.Position.Copying {
@@ -245,7 +245,7 @@ func (m *model) run(d time.Duration) (last time.Time) {
 	return last
 }
 
-func (m *model) find(u RecoveryTarget, keyspace string) (*recoveryPointMatch, error) {
+func (m *model) find(u RecoveryTarget, keyspace string) (*recoveryPointLocation, error) {
 	return m.archive.findRecoveryPoint(m.t.Context(), NewRecoveryQuery(u, keyspace, false))
 }
 

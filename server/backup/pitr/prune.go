@@ -25,7 +25,7 @@ func (a *Archiver) runPruning(ctx context.Context) {
 			a.config.Logger.Warn("failed to prune the change archive; will retry", "error", err)
 		}
 		select {
-		case replaced := <-a.replacedSegmentsCh:
+		case replaced := <-a.segmentsToDeleteCh:
 			err = a.archive.deleteSegments(ctx, replaced)
 		case <-interval.C:
 			err = a.pruneExpiredGenerations(ctx)
@@ -55,11 +55,11 @@ func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	base, err := a.oldestNeededGeneration(ctx, dirs, active.totalCoveredMillis)
+	base, err := a.oldestNeededGeneration(ctx, dirs, active.archivedDurationMillis)
 	if err != nil {
 		return err
 	}
-	from, err := a.pruneLegacySegments(ctx, base >= 0, active.totalCoveredMillis)
+	from, err := a.pruneLegacySegments(ctx, base >= 0, active.archivedDurationMillis)
 	var retained []generationDir
 	for i, d := range dirs {
 		dropped := false
@@ -70,7 +70,7 @@ func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 			retained = append(retained, d)
 		}
 	}
-	if newHead := (archiveHead{segmentFormatVersion, retained[0], active.dir}); newHead != head {
+	if newHead := (archiveHeadFile{segmentFormatVersion, retained[0], active.dir}); newHead != head {
 		err = errors.Join(err, a.archive.writeHeadFile(ctx, newHead))
 	}
 	for i := 0; i < len(retained) && from.IsZero(); i++ {
@@ -79,7 +79,7 @@ func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 			return errors.Join(err, listErr)
 		}
 	}
-	a.updateStatus(func(s *ArchiverStatus) { s.OldestPointTime = from })
+	a.updateStatus(func(s *ArchiverStatus) { s.OldestRecoveryPointTime = from })
 	return err
 }
 
@@ -129,14 +129,14 @@ func (a Archive) baseSnapshotTimes(ctx context.Context, d generationDir) (start,
 func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generationDir, archivedMillis int64) (int, error) {
 	expiredMillis, expired := archivedMillis-a.config.Retention.Milliseconds(), a.now().Add(-a.config.Retention)
 	for i, d := range slices.Backward(dirs) {
-		if d.coveredMillisAtStart() > expiredMillis {
+		if d.archivedDurationAtStartMillis() > expiredMillis {
 			continue
 		}
 		start, completedAt, err := a.archive.baseSnapshotTimes(ctx, d)
 		if err != nil {
 			return -1, err
 		}
-		if !completedAt.IsZero() && !completedAt.After(expired) && d.coveredMillisAtStart()+completedAt.Sub(start).Milliseconds() <= expiredMillis {
+		if !completedAt.IsZero() && !completedAt.After(expired) && d.archivedDurationAtStartMillis()+completedAt.Sub(start).Milliseconds() <= expiredMillis {
 			return i, nil
 		}
 	}
@@ -148,7 +148,7 @@ func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generation
 func (a *Archiver) pruneGeneration(ctx context.Context, d generationDir) (dropped bool, err error) {
 	packs, err := a.archive.listSegmentsInDir(ctx, d.packsDir())
 	if err == nil {
-		packs, err = a.archive.addRecentSegments(ctx, d, packs, parentSegmentIDs(packs), false)
+		packs, err = a.archive.appendUnmergedSegments(ctx, d, packs, parentSegmentIDs(packs), false)
 	}
 	if err != nil {
 		return false, err
@@ -209,13 +209,13 @@ func (a Archive) Delete(ctx context.Context) error {
 		for i := 0; i < len(dirs) && err == nil; i++ {
 			err = a.deleteGeneration(ctx, dirs[i])
 		}
-		if err != nil || head == (archiveHead{}) {
+		if err != nil || head == (archiveHeadFile{}) {
 			return err
 		}
 		if err := a.Store.Delete(ctx, a.headFilePath()); err != nil {
 			return err
 		}
-		if head, err = a.readHeadFile(ctx); err != nil || head != (archiveHead{}) {
+		if head, err = a.readHeadFile(ctx); err != nil || head != (archiveHeadFile{}) {
 			return err // head.json exists again only if an archiver is still running; stop rather than loop forever
 		}
 	}
@@ -223,7 +223,7 @@ func (a Archive) Delete(ctx context.Context) error {
 
 // deleteGeneration deletes the objects of a generation.
 func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
-	dirs, recent := []string{d.packsDir()}, path.Join(d.packsDir(), recentSegmentsDirName)
+	dirs, recent := []string{d.packsDir()}, path.Join(d.packsDir(), unmergedSegmentsDirName)
 	err := a.Store.List(ctx, path.Join(a.Name, recent), "", func(name string, isDir bool) error {
 		if isDir {
 			dirs = append(dirs, path.Join(recent, name))

@@ -31,7 +31,7 @@ func TestClockThatJumpsAheadPrunesNothing(t *testing.T) {
 		kept := m.run(time.Hour)
 		m.run(time.Hour)
 		m.want(RecoveryTarget{Time: kept}, "", kept)
-		m.wantRefused(RecoveryTarget{Time: first}, "", failure.NoRecoveryPoint, m.Status().OldestPointTime.Format(TargetTimeFormat))
+		m.wantRefused(RecoveryTarget{Time: first}, "", failure.NoRecoveryPoint, m.Status().OldestRecoveryPointTime.Format(TargetTimeFormat))
 		if !strings.Contains(m.log.String(), "deleting an expired base snapshot") {
 			t.Errorf("the log does not mention the deletion:\n%s", &m.log)
 		}
@@ -134,7 +134,7 @@ func TestEmptyGenerationIsNotAGap(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)
 	m.run(time.Minute)
-	m.store.set(path.Join("all", newGenerationDir(m.TotalCoveredMillis+1, segmentInfo{firstRecordAt: m.clock, id: 1}).packsDir(), "x"+destination.TempFileInfix), []byte("x"))
+	m.store.set(path.Join("all", newGenerationDir(m.ArchivedDurationMillis+1, segmentInfo{firstRecordAt: m.clock, id: 1}).packsDir(), "x"+destination.TempFileInfix), []byte("x"))
 	m.restart()
 	must(t)(nil, m.pruneExpiredGenerations(t.Context()))
 	if m.want(RecoveryTarget{UseLatest: true}, "", m.run(time.Minute)); m.Status().GapCount > 0 {
@@ -154,7 +154,7 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	during := m.run(m.interval)
 	m.want(RecoveryTarget{UseLatest: true}, "", during) // the first base snapshot in format 2 is not complete yet
 	m.run(5 * time.Minute)
-	if m.want(RecoveryTarget{Time: old}, "", old); m.Status().GapCount > 0 || m.Status().OldestPointTime.After(old) {
+	if m.want(RecoveryTarget{Time: old}, "", old); m.Status().GapCount > 0 || m.Status().OldestRecoveryPointTime.After(old) {
 		t.Errorf("the status is %+v", m.Status())
 	}
 

@@ -37,7 +37,7 @@ type RecoveryPoint struct {
 	// SupportsTimeAndRevisionTarget tells the operator that this MetaStore version accepts --until and
 	// --until-revision together. The operator then passes both when it retries a restore, to select the same
 	// recovery point.
-	SupportsTimeWithRevision bool `json:"pinnable,omitempty"`
+	SupportsTimeAndRevisionTarget bool `json:"pinnable,omitempty"`
 }
 
 // TargetTimeFormat formats times so that they can be passed to --until.
@@ -77,12 +77,12 @@ func NewRecoveryQuery(target RecoveryTarget, name string, onlyKeyspace bool) Rec
 // WithSingleKeyspaceAutoSelect returns a copy of the query that ignores the keyspace name if the archive was
 // taken from a single keyspace, and selects that keyspace. For an archive of a whole cluster, the query is
 // unaffected.
-func (g RecoveryQuery) PreferArchivedKeyspace() RecoveryQuery {
+func (g RecoveryQuery) WithSingleKeyspaceAutoSelect() RecoveryQuery {
 	named := g.selectKeyspace
 	g.selectKeyspace = func(c *changefeed.Cursor) *changefeed.KeyspaceProgress {
 		// Detect a single-keyspace archive by the keyspace's ID rather than by counting keyspaces. An archive
 		// of a whole cluster can also contain just one keyspace, the default one.
-		if own := c.KeyspaceByOrigin(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
+		if own := c.KeyspaceByOriginalID(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
 			return own
 		}
 		return named(c)
@@ -92,7 +92,7 @@ func (g RecoveryQuery) PreferArchivedKeyspace() RecoveryQuery {
 
 // recoveryPointLocation is a recovery point together with the archive generation (a base snapshot and the
 // changes after it) that contains it.
-type recoveryPointMatch struct {
+type recoveryPointLocation struct {
 	RecoveryPoint
 	generation         *archiveGeneration
 	keyspaceOriginalID uint32
@@ -100,15 +100,15 @@ type recoveryPointMatch struct {
 
 // recoveryPointAt returns the recovery point just after the given change feed response, or nil if the
 // keyspaces that the query needs cannot be restored to that point.
-func (g RecoveryQuery) recoveryPointAt(r *archiveGeneration, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.KeyspaceProgress) *recoveryPointMatch {
-	if k == nil || response.More || !k.HasAllKeys || !g.onlySelectedKeyspace && !c.HasAllKeys() {
+func (g RecoveryQuery) recoveryPointAt(r *archiveGeneration, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.KeyspaceProgress) *recoveryPointLocation {
+	if k == nil || response.More || !k.HasReceivedAllKeys || !g.onlySelectedKeyspace && !c.HasReceivedAllKeys() {
 		return nil
 	}
-	return &recoveryPointMatch{RecoveryPoint{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, SupportsTimeWithRevision: true}, r, k.Position.Origin}
+	return &recoveryPointLocation{RecoveryPoint{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, SupportsTimeAndRevisionTarget: true}, r, k.Position.Origin}
 }
 
 // findRecoveryPoint returns the recovery point that the query selects.
-func (a Archive) findRecoveryPoint(ctx context.Context, g RecoveryQuery) (*recoveryPointMatch, error) {
+func (a Archive) findRecoveryPoint(ctx context.Context, g RecoveryQuery) (*recoveryPointLocation, error) {
 	all, err := a.loadSegments(ctx, g.Time)
 	if err != nil {
 		return nil, err
@@ -132,10 +132,10 @@ func (a Archive) findRecoveryPoint(ctx context.Context, g RecoveryQuery) (*recov
 type timeSearchResult struct {
 	// recoveryPointBeforeTarget and recoveryPointAfterTarget are the nearest recovery points on each side of
 	// the target time. Either is nil if none was found.
-	pointBefore, pointAfter *recoveryPointMatch
+	recoveryPointBeforeTarget, recoveryPointAfterTarget *recoveryPointLocation
 	// isWithinMaxLag is true if recoveryPointBeforeTarget is at most MaxRecoveryPointLag before the target
 	// time, or if the query asks for the latest point.
-	targetReached bool
+	isWithinMaxLag bool
 	// startsAfterTarget is true if the searched generation has no recovery point at or before the target
 	// time.
 	startsAfterTarget bool
@@ -153,31 +153,31 @@ func (a Archive) searchGenerationByTime(ctx context.Context, r *archiveGeneratio
 	for i > 0 && !g.UseLatest && r.segments[starts[i]].firstRecordAt.After(g.Time) && (g.onlySelectedKeyspace || starts[i] > r.baseSnapshotEndIndex()) {
 		i--
 	}
-	err = retryFromEarlierIndex(i, func(i int) (bool, error) {
+	err = retryWithDecreasingIndex(i, func(i int) (bool, error) {
 		s = timeSearchResult{}
 		sc := &generationScan{RecoveryQuery: g, generation: r}
 		err := a.scanObjects(ctx, sc, starts[i], len(r.segments), nil, func(at time.Time, response *metastorepb.ChangesResponse) error {
 			point := g.recoveryPointAt(r, at, response, &sc.feedCursor, g.selectKeyspace(&sc.feedCursor))
 			if g.UseLatest || !at.After(g.Time) {
 				if point != nil {
-					s.pointBefore, s.targetReached = point, g.UseLatest || g.Time.Sub(at) <= MaxRecoveryPointLag
+					s.recoveryPointBeforeTarget, s.isWithinMaxLag = point, g.UseLatest || g.Time.Sub(at) <= MaxRecoveryPointLag
 				}
 				return nil
 			}
-			s.pointAfter, s.startsAfterTarget = point, s.pointBefore == nil
-			if s.targetReached || s.pointAfter != nil || s.startsAfterTarget && skipLater {
+			s.recoveryPointAfterTarget, s.startsAfterTarget = point, s.recoveryPointBeforeTarget == nil
+			if s.isWithinMaxLag || s.recoveryPointAfterTarget != nil || s.startsAfterTarget && skipLater {
 				return errStopIteration
 			}
 			return nil
 		})
-		return s.pointBefore == nil && sc.mayHaveSkippedPoints, err
+		return s.recoveryPointBeforeTarget == nil && sc.mayHaveSkippedRecoveryPoints, err
 	})
 	return s, err
 }
 
 // findPointByTime returns the newest recovery point at or before the target time.
-func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointMatch, error) {
-	var before, after *recoveryPointMatch
+func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointLocation, error) {
+	var before, after *recoveryPointLocation
 	var later *archiveGeneration // a skipped generation that is newer than the target; searched only to suggest a recovery point in the error
 	reached := false
 	for _, r := range slices.Backward(buildGenerations(all)) {
@@ -188,13 +188,13 @@ func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g Recov
 		switch {
 		case err != nil:
 			return nil, err
-		case s.pointAfter != nil:
-			after, later = s.pointAfter, nil
+		case s.recoveryPointAfterTarget != nil:
+			after, later = s.recoveryPointAfterTarget, nil
 		case s.startsAfterTarget && !r.baseSnapshotEndTime().IsZero():
 			later = r
 		}
-		if before == nil || s.pointBefore != nil && s.pointBefore.Time.After(before.Time) {
-			before, reached = s.pointBefore, s.targetReached
+		if before == nil || s.recoveryPointBeforeTarget != nil && s.recoveryPointBeforeTarget.Time.After(before.Time) {
+			before, reached = s.recoveryPointBeforeTarget, s.isWithinMaxLag
 		}
 		if reached && !g.UseLatest && !r.endTime().Before(g.Time) {
 			break
@@ -208,8 +208,8 @@ func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g Recov
 		if err != nil {
 			return nil, err
 		}
-		if s.pointAfter != nil {
-			after = s.pointAfter
+		if s.recoveryPointAfterTarget != nil {
+			after = s.recoveryPointAfterTarget
 		}
 	}
 	return nil, a.noRecoveryPointError(g, before, after)
@@ -225,7 +225,7 @@ func (a Archive) checkGenerationNotTruncated(all []segmentInfo, r *archiveGenera
 }
 
 // noRecoveryPointError returns a NoRecoveryPoint error that lists the nearest recovery points.
-func (a Archive) noRecoveryPointError(g RecoveryQuery, nearest ...*recoveryPointMatch) error {
+func (a Archive) noRecoveryPointError(g RecoveryQuery, nearest ...*recoveryPointLocation) error {
 	target := "the latest point"
 	if g.Revision != 0 {
 		target = fmt.Sprint("revision ", g.Revision)

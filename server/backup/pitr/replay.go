@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// ReplayedContents holds the contents of the keyspaces at a recovery point.
-type ReplayedContents struct {
+// ReplayResult holds the contents of the keyspaces at a recovery point.
+type ReplayResult struct {
 	*changefeed.Replayer
 	RecoveryPoint
 	// SelectedKeyspaces lists the keyspaces to restore. The first is the default keyspace, unless the query
@@ -27,7 +27,7 @@ type ReplayedContents struct {
 // Replay finds the recovery point for a query and reads the keyspaces' contents at that point. It overwrites
 // o.ShouldRetainKeyspace to match the query. If clusterID is not empty, the point must belong to that
 // cluster. The caller must close the result.
-func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger) (*ReplayedContents, error) {
+func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger) (*ReplayResult, error) {
 	g.clusterID = clusterID
 	m, err := a.findRecoveryPoint(ctx, g)
 	if err != nil {
@@ -35,7 +35,7 @@ func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, 
 	}
 	logger.Info("replaying changes up to the recovery point", "moment", m.RecoveryPoint.String())
 	o.ShouldRetainKeyspace = func(origin uint32) bool { return !g.onlySelectedKeyspace || origin == m.keyspaceOriginalID }
-	r := &ReplayedContents{Replayer: changefeed.NewReplayer(o), RecoveryPoint: m.RecoveryPoint}
+	r := &ReplayResult{Replayer: changefeed.NewReplayer(o), RecoveryPoint: m.RecoveryPoint}
 	if err = r.applyRecords(ctx, a, m); err == nil {
 		err = failure.CheckClusterID(strconv.FormatUint(r.ClusterID, 16), clusterID)
 	}
@@ -48,7 +48,7 @@ func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, 
 
 // applyRecords replays the archived changes of all keyspaces up to the recovery point's time. If the queried
 // keyspace has not reached the point's revision by then, it continues with that keyspace alone until it has.
-func (r *ReplayedContents) applyRecords(ctx context.Context, a Archive, m *recoveryPointMatch) error {
+func (r *ReplayResult) applyRecords(ctx context.Context, a Archive, m *recoveryPointLocation) error {
 	reached := false
 	err := a.forEachSegment(ctx, m.generation.segments, func(s *storedSegment) error {
 		r.Compression, r.Encryption = s.Compression, max(r.Encryption, s.Encryption)
@@ -56,11 +56,11 @@ func (r *ReplayedContents) applyRecords(ctx context.Context, a Archive, m *recov
 			if at.After(m.Time) {
 				reached, err = r.ApplyUpToRevision(response, m.keyspaceOriginalID, m.Revision)
 			} else if err = r.ApplyResponse(response); err == nil && at.Equal(m.Time) {
-				reached = r.KeyspaceByOrigin(m.keyspaceOriginalID).Position.Revision == m.Revision
+				reached = r.KeyspaceByOriginalID(m.keyspaceOriginalID).Position.Revision == m.Revision
 			}
 			switch {
 			case err != nil && !errors.Is(err, changefeed.ErrCorrupt):
-				return WrapContentsError(err)
+				return WrapReplayError(err)
 			case err == nil && reached:
 				return errStopIteration
 			}
@@ -74,7 +74,7 @@ func (r *ReplayedContents) applyRecords(ctx context.Context, a Archive, m *recov
 }
 
 // WrapReplayError classifies an error from changefeed.Replayer as either corruption or a local I/O failure.
-func WrapContentsError(err error) error {
+func WrapReplayError(err error) error {
 	if errors.Is(err, changefeed.ErrCorrupt) {
 		return failure.WithReason(failure.Corrupt, err)
 	}

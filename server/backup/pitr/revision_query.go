@@ -14,13 +14,13 @@ import (
 // revisionBumpDetectionThreshold is the smallest jump in revisions that is attributed to --bump-revision. If
 // a restored cluster's first archived revision exceeds the target revision by this much, the cluster is
 // assumed to have skipped the target revision rather than reused it.
-const minRevisionBump = 100_000_000
+const revisionBumpDetectionThreshold = 100_000_000
 
 // findPointByRevision returns the last recovery point at which the keyspace had the target revision. A
 // restored cluster can reuse a revision number for different data. If the target revision is ambiguous for
 // that reason, findPointByRevision fails unless the query also specifies a time.
-func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointMatch, error) {
-	var runs, matches []*revisionRange
+func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointLocation, error) {
+	var ranges, matches []*revisionRange
 	for _, r := range slices.Backward(buildGenerations(all)) {
 		if g.isAfterTarget(r.segments[0].firstRecordAt) || !g.Time.IsZero() && len(matches) > 0 && !r.endTime().After(matches[len(matches)-1].pointBeforeTarget.Time) {
 			continue
@@ -32,20 +32,20 @@ func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g R
 		if err != nil {
 			return nil, err
 		}
-		runs = append(runs, more...)
-		matches = g.rangesContainingRevision(runs)
+		ranges = append(ranges, more...)
+		matches = g.rangesContainingRevision(ranges)
 	}
 	if len(matches) == 0 {
-		return nil, a.revisionNotFoundError(ctx, runs, g)
+		return nil, a.revisionNotFoundError(ctx, ranges, g)
 	}
 	if g.Time.IsZero() {
 		isOtherCluster := func(u *revisionRange) bool {
 			return failure.CheckClusterID(strconv.FormatUint(u.clusterID, 16), g.clusterID) != nil
 		}
-		if sameCluster := slices.DeleteFunc(slices.Clone(runs), isOtherCluster); len(g.rangesContainingRevision(sameCluster)) > 0 {
-			runs, matches = sameCluster, g.rangesContainingRevision(sameCluster)
+		if sameCluster := slices.DeleteFunc(slices.Clone(ranges), isOtherCluster); len(g.rangesContainingRevision(sameCluster)) > 0 {
+			ranges, matches = sameCluster, g.rangesContainingRevision(sameCluster)
 		}
-		if err := a.checkRevisionUnambiguous(g, runs, matches); err != nil {
+		if err := a.checkRevisionUnambiguous(g, ranges, matches); err != nil {
 			return nil, err
 		}
 	}
@@ -58,18 +58,18 @@ func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g R
 
 // rangesContainingRevision returns the revision ranges that contain the target revision, oldest first. If
 // several ranges have the same keyspace contents at that revision, only the last is returned.
-func (g RecoveryQuery) rangesContainingRevision(runs []*revisionRange) (matches []*revisionRange) {
-	runs = slices.DeleteFunc(slices.Clone(runs), func(u *revisionRange) bool {
+func (g RecoveryQuery) rangesContainingRevision(ranges []*revisionRange) (matches []*revisionRange) {
+	ranges = slices.DeleteFunc(slices.Clone(ranges), func(u *revisionRange) bool {
 		return u.pointBeforeTarget == nil || u.pointBeforeTarget.Revision != g.Revision
 	})
-	slices.SortStableFunc(runs, func(a, b *revisionRange) int {
-		if g.Time.IsZero() && a.coveredMillisAtPoint != 0 && b.coveredMillisAtPoint != 0 && a.coveredMillisAtPoint != b.coveredMillisAtPoint {
-			return cmp.Compare(a.coveredMillisAtPoint, b.coveredMillisAtPoint) // compare the archiver's total running time instead of timestamps, because the wall clock may have been wrong
+	slices.SortStableFunc(ranges, func(a, b *revisionRange) int {
+		if g.Time.IsZero() && a.archivedDurationAtPointMillis != 0 && b.archivedDurationAtPointMillis != 0 && a.archivedDurationAtPointMillis != b.archivedDurationAtPointMillis {
+			return cmp.Compare(a.archivedDurationAtPointMillis, b.archivedDurationAtPointMillis) // compare the archiver's total running time instead of timestamps, because the wall clock may have been wrong
 		}
 		return a.pointBeforeTarget.Time.Compare(b.pointBeforeTarget.Time)
 	})
-	for _, u := range runs {
-		matches = append(slices.DeleteFunc(matches, func(earlier *revisionRange) bool { return u.sharesRevisionWith(earlier, g.Revision) }), u)
+	for _, u := range ranges {
+		matches = append(slices.DeleteFunc(matches, func(earlier *revisionRange) bool { return u.hasSameDataAtRevision(earlier, g.Revision) }), u)
 	}
 	return matches
 }
@@ -77,7 +77,7 @@ func (g RecoveryQuery) rangesContainingRevision(runs []*revisionRange) (matches 
 // hasSameDataAtRevision reports whether revision rev refers to the same data in u and in an earlier revision
 // range. That is the case if the cluster was not restored between the two ranges, and they either overlap in
 // time or the keyspace's revision stayed at rev between them.
-func (u *revisionRange) sharesRevisionWith(earlier *revisionRange, rev int64) bool {
+func (u *revisionRange) hasSameDataAtRevision(earlier *revisionRange, rev int64) bool {
 	previous, current := earlier.endPosition, u.startPosition
 	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart && (previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
 	return u.revisionHistoryID == earlier.revisionHistoryID && (stayed || !u.startTime.After(earlier.endTime))
@@ -91,7 +91,7 @@ func (u *revisionRange) formatUntilFlag() string {
 // checkRevisionUnambiguous returns an error if the target revision could refer to different data, for example
 // before and after a cluster restore. The error lists the --until values that resolve the ambiguity. The
 // check also fails if a restored cluster may have reused the revision while the archiver was not running.
-func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, runs, matches []*revisionRange) error {
+func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, ranges, matches []*revisionRange) error {
 	var choices []string
 	for _, m := range matches {
 		choices = append(choices, m.formatUntilFlag())
@@ -102,9 +102,9 @@ func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, runs, matches []*revi
 			g.Revision, g.keyspaceName, a.Name, len(matches), strings.Join(choices, " or "))
 	}
 	m := matches[0]
-	if slices.ContainsFunc(runs, func(u *revisionRange) bool {
+	if slices.ContainsFunc(ranges, func(u *revisionRange) bool {
 		above := u.startPosition.Revision - g.Revision
-		return (u.revisionHistoryID != m.revisionHistoryID || u.revisionDecreasedAtStart) && u.startTime.After(m.pointBeforeTarget.Time) && above < minRevisionBump
+		return (u.revisionHistoryID != m.revisionHistoryID || u.revisionDecreasedAtStart) && u.startTime.After(m.pointBeforeTarget.Time) && above < revisionBumpDetectionThreshold
 	}) {
 		return failure.Errorf(failure.NoRecoveryPoint, "revision %d of keyspace %q is ambiguous: change archive %q contains it "+
 			"only in an abandoned history, but a later history may have had it too; to restore the abandoned history, add %s", g.Revision, g.keyspaceName, a.Name, choices[0])
@@ -113,10 +113,10 @@ func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, runs, matches []*revi
 }
 
 // revisionNotFoundError returns an error that lists the nearest revisions that can be restored.
-func (a Archive) revisionNotFoundError(ctx context.Context, runs []*revisionRange, g RecoveryQuery) error {
-	var before *recoveryPointMatch
+func (a Archive) revisionNotFoundError(ctx context.Context, ranges []*revisionRange, g RecoveryQuery) error {
+	var before *recoveryPointLocation
 	var above *revisionRange
-	for _, u := range runs {
+	for _, u := range ranges {
 		switch {
 		case u.pointBeforeTarget != nil:
 			if before == nil || u.pointBeforeTarget.Revision > before.Revision {

@@ -66,7 +66,7 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 		m.bytesSinceCheckpoint += r.IntN(2) * packFlushThresholdBytes
 		at := m.step()
 		for _, k := range m.keyspaces {
-			timelines[k.name] = append(timelines[k.name], observed{at, lives[k.name], k.revision, m.NewestPointTime.Equal(at)})
+			timelines[k.name] = append(timelines[k.name], observed{at, lives[k.name], k.revision, m.NewestRecoveryPointTime.Equal(at)})
 		}
 	}
 	for name, timeline := range timelines {

@@ -47,11 +47,11 @@ type revisionRange struct {
 	//
 	// pointAfterTarget is the first recovery point after the target. It is used in error messages if
 	// pointBeforeTarget is nil.
-	pointBeforeTarget, pointAfterTarget *recoveryPointMatch
+	pointBeforeTarget, pointAfterTarget *recoveryPointLocation
 	// archivedDurationAtPointMillis is the total time for which the archiver had been running when it
 	// recorded pointBeforeTarget. Unlike a timestamp, it orders recovery points correctly even if the clock
 	// has jumped. It is 0 for archives in the old format 1.
-	coveredMillisAtPoint int64
+	archivedDurationAtPointMillis int64
 }
 
 // revisionScan holds the state of a scan that looks for the target revision in consecutive archive objects.
@@ -63,7 +63,7 @@ type revisionScan struct {
 	// monotonicRevisionStartTime is the time after which the keyspace's revision is known never to decrease
 	// in the scanned objects, or zero if unknown. After that time, the scan can stop at the first revision
 	// above the target.
-	revisionMonotonicSince time.Time
+	monotonicRevisionStartTime time.Time
 	// stopAtPointAfterTarget makes the scan stop at the first recovery point after the target revision.
 	stopAtPointAfterTarget bool
 	startObjectIndex       int
@@ -72,7 +72,7 @@ type revisionScan struct {
 // searchGenerationByRevision searches one generation (a base snapshot and the changes after it) for the
 // target revision, and returns the revision ranges that it finds. It reads few objects, because it uses
 // binary search wherever the revision cannot decrease.
-func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGeneration, g RecoveryQuery) (runs []*revisionRange, err error) {
+func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGeneration, g RecoveryQuery) (ranges []*revisionRange, err error) {
 	starts := r.scanStartIndexes()
 	for len(starts) > 1 && g.isAfterTarget(r.segments[starts[len(starts)-1]].firstRecordAt) {
 		starts = starts[:len(starts)-1]
@@ -93,17 +93,17 @@ func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGener
 			return nil, err
 		}
 		var s *revisionScan
-		err = retryFromEarlierIndex(lo+i, func(i int) (bool, error) {
-			s = &revisionScan{generationScan: generationScan{RecoveryQuery: g, generation: r}, revisionMonotonicSince: monotonicFrom, startObjectIndex: starts[i]}
+		err = retryWithDecreasingIndex(lo+i, func(i int) (bool, error) {
+			s = &revisionScan{generationScan: generationScan{RecoveryQuery: g, generation: r}, monotonicRevisionStartTime: monotonicFrom, startObjectIndex: starts[i]}
 			err := a.scanObjects(ctx, &s.generationScan, s.startObjectIndex, ends[hi], s.onCheckpoint, s.onRecord)
-			return s.mayHaveSkippedPoints && len(s.ranges) > 0 && s.ranges[0].startsBeforeScan && s.ranges[0].pointBeforeTarget == nil && s.ranges[0].startPosition.Revision <= g.Revision, err
+			return s.mayHaveSkippedRecoveryPoints && len(s.ranges) > 0 && s.ranges[0].startsBeforeScan && s.ranges[0].pointBeforeTarget == nil && s.ranges[0].startPosition.Revision <= g.Revision, err
 		})
 		if err != nil {
 			return nil, err
 		}
-		runs = append(runs, s.ranges...)
+		ranges = append(ranges, s.ranges...)
 	}
-	return runs, nil
+	return ranges, nil
 }
 
 // binarySearchCheckpoints finds the last checkpoint (a record of all keyspaces' revisions) at or before the
@@ -162,7 +162,7 @@ func (s *revisionScan) beginRange(at time.Time, k *changefeed.KeyspaceProgress) 
 func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) error {
 	k, late := s.selectKeyspace(&s.feedCursor), s.isAfterTarget(at)
 	begins := func(c *metastorepb.KeyspaceChanges) bool {
-		return changefeed.RestartsStream(c) && c.Position.Origin == k.Position.Origin
+		return changefeed.RestartsChangeFeed(c) && c.Position.Origin == k.Position.Origin
 	}
 	if previous := s.currentRange; k == nil || previous == nil || previous.revisionHistoryID != s.historyIDFor(k) || slices.ContainsFunc(r.Keyspaces, begins) {
 		if s.currentRange = nil; late {
@@ -180,13 +180,13 @@ func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) er
 	}
 	switch {
 	case point != nil && rev <= s.Revision && !late:
-		u.pointBeforeTarget, u.coveredMillisAtPoint = point, s.currentSegmentHeader.TotalCoveredMillis
+		u.pointBeforeTarget, u.archivedDurationAtPointMillis = point, s.currentSegmentHeader.ArchivedDurationMillis
 	case u.pointBeforeTarget != nil: // a restore can start at pointBeforeTarget and replay changes up to this revision
 		u.pointBeforeTarget.Revision = min(rev, s.Revision)
 	case rev > s.Revision && u.pointAfterTarget == nil:
 		u.pointAfterTarget = point
 	}
-	passed := rev > s.Revision && !s.revisionMonotonicSince.IsZero() && !at.Before(s.revisionMonotonicSince)
+	passed := rev > s.Revision && !s.monotonicRevisionStartTime.IsZero() && !at.Before(s.monotonicRevisionStartTime)
 	if late && (u.pointBeforeTarget == nil || point != nil || rev >= s.Revision) || passed || s.stopAtPointAfterTarget && u.pointAfterTarget != nil {
 		return errStopIteration
 	}

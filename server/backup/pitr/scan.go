@@ -30,7 +30,7 @@ type generationScan struct {
 	currentSegmentHeader *segmentHeader
 	// mayHaveSkippedRecoveryPoints is true if the scan started partway through the generation, so that a
 	// matching recovery point may lie in the earlier, unread objects.
-	mayHaveSkippedPoints bool
+	mayHaveSkippedRecoveryPoints bool
 }
 
 // scanObjects calls fn for each change feed response in the objects s.generation.segments[from:to], after
@@ -75,13 +75,13 @@ func (s *generationScan) seekToCheckpoint(object int, checkpoint *metastorepb.Ch
 		return err
 	}
 	k := s.selectKeyspace(&s.feedCursor)
-	s.mayHaveSkippedPoints = afterBase || s.onlySelectedKeyspace && k != nil && k.HasAllKeys
+	s.mayHaveSkippedRecoveryPoints = afterBase || s.onlySelectedKeyspace && k != nil && k.HasReceivedAllKeys
 	return nil
 }
 
 // retryWithDecreasingIndex calls try(i), try(i-1), try(i-3) and so on, doubling the step each time. It stops
 // when try returns false or an error, or after try(0).
-func retryFromEarlierIndex(i int, try func(i int) (again bool, err error)) error {
+func retryWithDecreasingIndex(i int, try func(i int) (again bool, err error)) error {
 	for step := 1; ; i, step = max(i-step, 0), 2*step {
 		if again, err := try(i); err != nil || !again || i == 0 {
 			return err

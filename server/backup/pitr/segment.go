@@ -36,7 +36,7 @@ import (
 // segments. The header contains no names, keys or values, only the CRC of one change of each keyspace.
 //
 // In a segment whose name contains -checkpoint, the first record is not a response from a member. It lists
-// the positions of all keyspaces just before the next record (see changefeed.Cursor.CheckpointResponse), and
+// the positions of all keyspaces just before the next record (see changefeed.Cursor.EncodePositionsAsResponse), and
 // lets a search start at that segment.
 const (
 	segmentMagic         = "MSCHANGE"
@@ -76,7 +76,7 @@ type storedFeedPosition struct {
 	KeyspaceID             uint32 `json:"id"`
 	Revision               int64  `json:"revision"`
 	SubRevision            uint32 `json:"sub,omitempty"`
-	FirstChangeCRC         uint32 `json:"sum"`
+	FirstChangeChecksum    uint32 `json:"sum"`
 	BaseSnapshotInProgress bool   `json:"copying,omitempty"`
 	BaseSnapshotComplete   bool   `json:"whole"`
 }

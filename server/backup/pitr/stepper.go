@@ -46,9 +46,9 @@ func (s ArchiverStepper) ForceCheckpoint(packSize int) {
 
 // DeleteMergedSegments deletes the small segments that have been merged into a larger object. In production,
 // a background goroutine does this.
-func (s ArchiverStepper) DeleteReplacedSegments(ctx context.Context) error {
-	for len(s.replacedSegmentsCh) > 0 {
-		if err := s.archive.deleteSegments(ctx, <-s.replacedSegmentsCh); err != nil {
+func (s ArchiverStepper) DeleteMergedSegments(ctx context.Context) error {
+	for len(s.segmentsToDeleteCh) > 0 {
+		if err := s.archive.deleteSegments(ctx, <-s.segmentsToDeleteCh); err != nil {
 			return err
 		}
 	}

@@ -48,14 +48,14 @@ func (a Archive) VerifyAll(ctx context.Context) (windows []RecoveryWindow, err e
 		var cursor changefeed.Cursor
 		err := a.forEachSegment(ctx, r.segments, func(s *storedSegment) error {
 			if s.Encryption != "" && len(a.AgeIdentities) == 0 {
-				if baseComplete := r.baseSnapshotEndTime(); !baseComplete.IsZero() && !s.NewestPointTime.Before(baseComplete) {
-					addPoint(s.NewestPointTime)
+				if baseComplete := r.baseSnapshotEndTime(); !baseComplete.IsZero() && !s.NewestRecoveryPointTime.Before(baseComplete) {
+					addPoint(s.NewestRecoveryPointTime)
 				}
 				return nil
 			}
 			return s.forEachRecord(a.AgeIdentities, func(at time.Time, response *metastorepb.ChangesResponse) error {
 				err := errors.Join(changefeed.ValidateResponseRows(response), cursor.ApplyResponse(response))
-				if !response.More && cursor.HasAllKeys() {
+				if !response.More && cursor.HasReceivedAllKeys() {
 					addPoint(at)
 				}
 				return err

@@ -32,12 +32,12 @@ const maxResultFileBytes = 4096
 
 // backupResult is the content of --result-file. The operator reads it as the Job's termination message.
 type backupResult struct {
-	Succeeded      bool                `json:"ok"`
-	FailureReason  failure.Reason      `json:"reason,omitempty"`
-	FailureMessage string              `json:"message,omitempty"`
-	Manifest       *backup.Manifest    `json:"manifest,omitempty"`
-	Revision       int64               `json:"revision,omitempty"`
-	RecoveryPoint  *pitr.RecoveryPoint `json:"until,omitempty"`
+	Succeeded     bool                `json:"ok"`
+	FailureReason failure.Reason      `json:"reason,omitempty"`
+	Message       string              `json:"message,omitempty"`
+	Manifest      *backup.Manifest    `json:"manifest,omitempty"`
+	Revision      int64               `json:"revision,omitempty"`
+	RecoveryPoint *pitr.RecoveryPoint `json:"until,omitempty"`
 }
 
 // backupFlags holds the flags that the backup subcommands share.
@@ -68,7 +68,7 @@ set, the IAM role of the pod's service account is used on Amazon EKS.`,
 		err = fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath())
 		return f.reportResult(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
 	})
-	c.AddCommand(f.newTakeCommand(), f.newFollowCommand(), f.newVerifyCommand(), f.newRestoreCommand(), f.newLoadCommand(), f.newUndoCommand(), f.newFinishCommand(), f.newDeleteCommand(), f.newListCommand())
+	c.AddCommand(f.newTakeBackupCommand(), f.newArchiverCommand(), f.newVerifyCommand(), f.newRestoreCommand(), f.newLoadCommand(), f.newUndoRestoreCommand(), f.newFinishRestoreCommand(), f.newDeleteCommand(), f.newListCommand())
 	return c
 }
 
@@ -80,7 +80,7 @@ func (f *backupFlags) registerCodecFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&f.codec.AgeRecipientsFile, "age-recipients-file", "", "File with the age recipients to encrypt to, one per line.")
 }
 
-func (f *backupFlags) registerIdentityFlag(fs *pflag.FlagSet) {
+func (f *backupFlags) registerAgeIdentityFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&f.codec.AgeIdentityFile, "age-identity-file", "", "File with the age identities that decrypt the backup.")
 }
 
@@ -88,7 +88,7 @@ func (f *backupFlags) registerClusterIDFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&f.clusterID, "cluster-id", "", "Fail unless the cluster or backup has this cluster ID (hexadecimal).")
 }
 
-func (f *backupFlags) registerScratchFlag(fs *pflag.FlagSet) {
+func (f *backupFlags) registerScratchDirFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&f.scratchDir, "scratch", "", "Directory for temporary files (default: the system's temporary directory).")
 }
 
@@ -124,7 +124,7 @@ func (f *backupFlags) reportResult(r *backupResult, err error) error {
 	}
 	r.Succeeded = err == nil
 	if err != nil {
-		r.FailureReason, r.FailureMessage = failure.ReasonOf(err), disk.ExplainPermissionError(err).Error()
+		r.FailureReason, r.Message = failure.ReasonOf(err), disk.ExplainPermissionError(err).Error()
 	}
 	code := exit.Failure
 	if r.FailureReason == failure.InvalidArgument {
@@ -156,13 +156,13 @@ func (f *backupFlags) writeResultFile(r *backupResult) error {
 func (r *backupResult) encode() ([]byte, error) {
 	for {
 		b, err := json.Marshal(r)
-		if err != nil || len(b) <= maxResultFileBytes || r.FailureMessage == "" {
+		if err != nil || len(b) <= maxResultFileBytes || r.Message == "" {
 			return b, err
 		}
 		// Shorten the message in proportion to the excess and try again, because JSON escaping makes the
 		// encoded size hard to predict.
-		keep := len(r.FailureMessage) * maxResultFileBytes / len(b) * 9 / 10
-		r.FailureMessage = strings.ToValidUTF8(r.FailureMessage[:keep], "") + truncationSuffix
+		keep := len(r.Message) * maxResultFileBytes / len(b) * 9 / 10
+		r.Message = strings.ToValidUTF8(r.Message[:keep], "") + truncationSuffix
 	}
 }
 
@@ -173,14 +173,14 @@ const truncationSuffix = "..."
 // command would starve on a machine that is busy with other tests.
 var lowerCPUPriorityFunc = lowerCPUPriority
 
-func (f *backupFlags) newTakeCommand() *cobra.Command {
+func (f *backupFlags) newTakeBackupCommand() *cobra.Command {
 	var verify string
 	c := &cobra.Command{Use: "take NAME --to DESTINATION --endpoints URL,...", Short: "Take a backup of a running cluster"}
 	f.registerDestinationFlags(c.Flags(), "to", "Destination of the backup")
 	f.registerMemberFlags(c.Flags())
 	f.registerCodecFlags(c.Flags())
-	f.registerIdentityFlag(c.Flags())
-	f.registerScratchFlag(c.Flags())
+	f.registerAgeIdentityFlag(c.Flags())
+	f.registerScratchDirFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
 	c.Flags().Var(serverflags.NewEnumValue(&verify, backup.VerifyByChecksum, backup.VerifyByRestoreTest), "verify", "Verify the backup after uploading it: checksum, "+
 		"or restore-test to also start a temporary member from it.")
@@ -205,12 +205,12 @@ func (f *backupFlags) newVerifyCommand() *cobra.Command {
 	var o backup.VerifyOptions
 	c := &cobra.Command{Use: "verify NAME --from DESTINATION", Short: "Verify a backup against its manifest, or verify a change archive"}
 	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
-	f.registerIdentityFlag(c.Flags())
-	f.registerScratchFlag(c.Flags())
+	f.registerAgeIdentityFlag(c.Flags())
+	f.registerScratchDirFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
 	c.Flags().BoolVar(&o.RunRestoreTest, "restore-test", false, "Also start a temporary member from the backup and compare its contents with the manifest.")
 	c.Flags().BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
-	registerUntilFlags(c.Flags(), &o.RecoveryTarget)
+	registerRecoveryTargetFlags(c.Flags(), &o.RecoveryTarget)
 	c.Flags().StringVar(&o.TargetKeyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
 	c.Flags().BoolVar(&o.OnlyTargetKeyspace, "only-keyspace", false, "Verify the recovery point only for --keyspace, which is all that load needs.")
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {

@@ -31,7 +31,7 @@ func fillRandom(t *testing.T, c *clientv3.Client, size int) {
 	value := make([]byte, valueBytes)
 	for i := range size / valueBytes {
 		_, _ = random.Read(value) // this call never returns an error
-		if _, err := c.Put(member.Timeout(t, 30*time.Second), fmt.Sprintf("big%d", i), string(value)); err != nil {
+		if _, err := c.Put(member.ContextWithTimeout(t, 30*time.Second), fmt.Sprintf("big%d", i), string(value)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -141,14 +141,14 @@ func TestSoakBackupOfCompactedMember(t *testing.T) {
 	m.WaitServing()
 	direct := member.Connect(t, m)
 	fillRandom(t, direct, 8<<20)
-	before, err := direct.HashKV(member.Timeout(t, 5*time.Second), m.ClientAddr, 0)
+	before, err := direct.HashKV(member.ContextWithTimeout(t, 5*time.Second), m.ClientAddr, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := newStallingProxy(t, m.ClientAddr, 2<<20, false)
 	p := startBackup(t, "take", "b", "--to", t.TempDir(), "--endpoints", "http://"+c.address, "--scratch", t.TempDir(), "--verify=restore-test")
 	p.waitFor(t, c.reached)
-	if _, err := direct.Compact(member.Timeout(t, 5*time.Second), 4); err != nil {
+	if _, err := direct.Compact(member.ContextWithTimeout(t, 5*time.Second), 4); err != nil {
 		t.Fatal(err)
 	}
 	c.release()
@@ -231,14 +231,14 @@ func TestSoakBackupRestoreKilled(t *testing.T) {
 func TestBackupWithTLSAndAuth(t *testing.T) {
 	dir := member.WriteCerts(t, "server")
 	m := member.New(t, "m0", config.EngineMemory)
-	m.StartArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+filepath.Join(dir, "server.pem"), "--key-file="+filepath.Join(dir, "server.key"),
+	m.StartWithArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+filepath.Join(dir, "server.pem"), "--key-file="+filepath.Join(dir, "server.key"),
 		"--listen-client-urls=https://"+m.ClientAddr, "--advertise-client-urls=https://"+m.ClientAddr))
 	root := member.ConnectWithCert(t, dir, "server", m)
 	member.Eventually(t, 20*time.Second, func() error {
-		_, err := root.Get(member.Timeout(t, 5*time.Second), "x")
+		_, err := root.Get(member.ContextWithTimeout(t, 5*time.Second), "x")
 		return err
 	})
-	if _, err := root.Put(member.Timeout(t, 5*time.Second), "k", "v"); err != nil {
+	if _, err := root.Put(member.ContextWithTimeout(t, 5*time.Second), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	member.EnableAuth(t, root)
@@ -272,13 +272,13 @@ func TestBackupAndEtcd(t *testing.T) {
 		}
 		m.Start()
 	}
-	want, err := etcd.client3.Get(member.Timeout(t, 5*time.Second), "k", clientv3.WithPrefix())
+	want, err := etcd.client3.Get(member.ContextWithTimeout(t, 5*time.Second), "k", clientv3.WithPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range members {
 		m.WaitServing()
-		got, err := member.Connect(t, m).Get(member.Timeout(t, 5*time.Second), "k", clientv3.WithPrefix())
+		got, err := member.Connect(t, m).Get(member.ContextWithTimeout(t, 5*time.Second), "k", clientv3.WithPrefix())
 		if err != nil || len(got.Kvs) != len(want.Kvs) || got.Header.Revision != want.Header.Revision+1000 {
 			t.Fatalf("%s has %d keys at revision %d, etcd %d at %d: %v", m.Name, len(got.Kvs), got.Header.Revision, len(want.Kvs), want.Header.Revision, err)
 		}
@@ -291,7 +291,7 @@ func TestBackupAndEtcd(t *testing.T) {
 	dest := t.TempDir()
 	taken := mustBackup(t, "take", "b", "--to", dest, "--endpoints", endpointsOf(members...), "--compression=none").Manifest
 	back := restoreEtcd(t, filepath.Join(dest, "b", "snapshot.db"), 0)
-	h, err := back.client3.HashKV(member.Timeout(t, 5*time.Second), back.client, taken.Revision)
+	h, err := back.client3.HashKV(member.ContextWithTimeout(t, 5*time.Second), back.client, taken.Revision)
 	if err != nil || h.Hash != taken.KVHash {
 		t.Errorf("etcd restored from the backup has the hash %v, want %d: %v", h, taken.KVHash, err)
 	}
@@ -358,8 +358,8 @@ func TestBackupFlags(t *testing.T) {
 	} {
 		wantRefused(t, failure.InvalidArgument, c.text, c.args...)
 	}
-	long := &backupResult{FailureMessage: strings.Repeat("\"", 3*maxResultFileBytes)}
-	if b, err := long.encode(); err != nil || len(b) > maxResultFileBytes || !strings.Contains(long.FailureMessage, truncationSuffix) {
+	long := &backupResult{Message: strings.Repeat("\"", 3*maxResultFileBytes)}
+	if b, err := long.encode(); err != nil || len(b) > maxResultFileBytes || !strings.Contains(long.Message, truncationSuffix) {
 		t.Errorf("a long message becomes %d bytes: %v", len(b), err)
 	}
 	out, errs, code := command(t, "backup", "list", "--from", t.TempDir())

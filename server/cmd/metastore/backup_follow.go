@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/server/cmd/metastore/logging"
 )
 
-func (f *backupFlags) newFollowCommand() *cobra.Command {
+func (f *backupFlags) newArchiverCommand() *cobra.Command {
 	var o backup.ArchiverOptions
 	var listen string
 	c := &cobra.Command{
@@ -75,8 +75,8 @@ func startStatusServer(ctx context.Context, address string, h http.Handler) (sto
 	}, nil
 }
 
-// registerUntilFlags registers the flags that select a recovery point.
-func registerUntilFlags(fs *pflag.FlagSet, u *pitr.RecoveryTarget) {
+// registerRecoveryTargetFlags registers the flags that select a recovery point.
+func registerRecoveryTargetFlags(fs *pflag.FlagSet, u *pitr.RecoveryTarget) {
 	fs.Var(untilFlagValue{u}, "until", "Treat NAME as a change archive, and use the last recovery point at or before this time (with "+
 		"a time zone), or latest.")
 	fs.Int64Var(&u.Revision, "until-revision", 0, "Treat NAME as a change archive, and use the last recovery point at which "+

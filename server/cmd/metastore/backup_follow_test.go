@@ -34,12 +34,12 @@ func awaitArchived(t *testing.T, address string) (s pitr.ArchiverStatus) {
 				return err
 			}
 			defer r.Body.Close()
-			if err := json.NewDecoder(r.Body).Decode(&s); err != nil || s.NewestPointTime.After(after) {
+			if err := json.NewDecoder(r.Body).Decode(&s); err != nil || s.NewestRecoveryPointTime.After(after) {
 				return err
 			}
 			return fmt.Errorf("the status is %+v", s)
 		})
-		after = s.NewestPointTime
+		after = s.NewestRecoveryPointTime
 	}
 	return s
 }
@@ -51,7 +51,7 @@ func archiveAndRestore(t *testing.T, dest string, destFlags ...string) {
 	m := startSingleMember(t)
 	c := member.Connect(t, m)
 	put := func(value string) int64 {
-		r, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", value)
+		r, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", value)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,8 +75,8 @@ func archiveAndRestore(t *testing.T, dest string, destFlags ...string) {
 	destFlags = append(destFlags, "--age-identity-file", identity)
 	mustBackup(t, append([]string{"verify", "c", "--from", dest}, destFlags...)...)
 	for until, want := range map[string]string{
-		"--until=" + first.NewestPointTime.In(time.FixedZone("", -5*3600)).Format(time.RFC3339Nano): "first",
-		"--until-revision=" + strconv.FormatInt(second, 10):                                         "second",
+		"--until=" + first.NewestRecoveryPointTime.In(time.FixedZone("", -5*3600)).Format(time.RFC3339Nano): "first",
+		"--until-revision=" + strconv.FormatInt(second, 10):                                                 "second",
 		"--until=latest": "third",
 	} {
 		r := member.NewCluster(t, config.EngineMemory, 1)[0]

@@ -55,11 +55,11 @@ func mustKeyspace(t *testing.T, m *member.Member, args ...string) string {
 func summarizeKeyspace(t *testing.T, name string, m *member.Member) string {
 	t.Helper()
 	c := keyspaceClient(t, name, m)
-	r, err := c.Get(member.Timeout(t, member.RequestTimeout), "\x00", clientv3.WithFromKey())
+	r, err := c.Get(member.ContextWithTimeout(t, member.RequestTimeout), "\x00", clientv3.WithFromKey())
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := c.HashKV(member.Timeout(t, member.RequestTimeout), "http://"+name+"."+keyspaceDomain, 0)
+	h, err := c.HashKV(member.ContextWithTimeout(t, member.RequestTimeout), "http://"+name+"."+keyspaceDomain, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func summarizeKeyspace(t *testing.T, name string, m *member.Member) string {
 // corrupt keyspace is rejected.
 func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		m := member.StartCluster(t, engine, 1, keyspaceFlag)[0]
 		fillHistory(t, member.Connect(t, m), 50)
 		want := map[string]string{}
@@ -124,7 +124,7 @@ func wantKeyspacesWritable(t *testing.T, members []*member.Member) {
 	t.Helper()
 	mustKeyspace(t, members[0], "create", "new")
 	for _, name := range []string{"tenant-a", "new"} {
-		if _, err := keyspaceClient(t, name, members[1]).Put(member.Timeout(t, member.RequestTimeout), "later", name); err != nil {
+		if _, err := keyspaceClient(t, name, members[1]).Put(member.ContextWithTimeout(t, member.RequestTimeout), "later", name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -132,7 +132,7 @@ func wantKeyspacesWritable(t *testing.T, members []*member.Member) {
 	members[2].Start()
 	members[2].WaitServing()
 	for _, name := range []string{"tenant-a", "new"} {
-		r, err := keyspaceClient(t, name, members[2]).Get(member.Timeout(t, 10*time.Second), "later")
+		r, err := keyspaceClient(t, name, members[2]).Get(member.ContextWithTimeout(t, 10*time.Second), "later")
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != name {
 			t.Errorf("after a restart the keyspace %s has %v: %v", name, r, err)
 		}
@@ -143,7 +143,7 @@ func wantKeyspacesWritable(t *testing.T, members []*member.Member) {
 // to contain all acknowledged writes.
 func TestSoakBackupWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	members := member.StartCluster(t, member.Engines()[0], 2, keyspaceFlag)
+	members := member.StartCluster(t, member.StorageEngines()[0], 2, keyspaceFlag)
 	mustKeyspace(t, members[0], "create", "tenant")
 	mustKeyspace(t, members[1], "get", "tenant")
 	members[0].Kill()
@@ -151,7 +151,7 @@ func TestSoakBackupWithoutQuorum(t *testing.T) {
 		t.Errorf("the manifest is %+v", m)
 	}
 	keyspaces := metastorepb.NewKeyspacesClient(member.Connect(t, members[1]).ActiveConnection())
-	export, err := keyspaces.Export(member.Timeout(t, member.RequestTimeout), &metastorepb.KeyspaceExportRequest{Name: "tenant", Linearizable: true})
+	export, err := keyspaces.Export(member.ContextWithTimeout(t, member.RequestTimeout), &metastorepb.KeyspaceExportRequest{Name: "tenant", Linearizable: true})
 	if err == nil {
 		_, err = export.Recv()
 	}

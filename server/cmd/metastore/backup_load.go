@@ -19,13 +19,13 @@ address of the keyspace, such as https://tenant-a.stores.example.org:2379. The w
 backup is verified first, and the keyspace is unchanged until the new contents are complete.`,
 	}
 	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
-	f.registerIdentityFlag(c.Flags())
+	f.registerAgeIdentityFlag(c.Flags())
 	f.registerMemberFlags(c.Flags())
-	f.registerScratchFlag(c.Flags())
+	f.registerScratchDirFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
 	c.Flags().StringVar(&o.SourceKeyspace, "keyspace", "", "Keyspace to read from a backup that has several (default: the first DNS label of the endpoint).")
 	c.Flags().BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
-	registerUntilFlags(c.Flags(), &o.RecoveryTarget)
+	registerRecoveryTargetFlags(c.Flags(), &o.RecoveryTarget)
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)

@@ -42,7 +42,7 @@ func startWithAddress(t *testing.T, engine string) (m *member.Member, own, admin
 // wantValue checks the value of the test key.
 func wantValue(t *testing.T, c *clientv3.Client, want string) {
 	t.Helper()
-	r, err := c.Get(member.Timeout(t, member.RequestTimeout), "k")
+	r, err := c.Get(member.ContextWithTimeout(t, member.RequestTimeout), "k")
 	if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != want {
 		t.Errorf("got %v, %v; want %s", r, err, want)
 	}
@@ -51,11 +51,11 @@ func wantValue(t *testing.T, c *clientv3.Client, want string) {
 // Any keyspace of a backup can replace the contents of a running keyspace.
 func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	t.Parallel()
-	m, own, admin := startWithAddress(t, member.Engines()[0])
+	m, own, admin := startWithAddress(t, member.StorageEngines()[0])
 	c := member.Connect(t, m)
 	put := func(value string) {
 		t.Helper()
-		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", value); err != nil {
+		if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", value); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -169,19 +169,19 @@ func stallingRelay(t *testing.T, to string, passedBytes int64) string {
 // A killed load leaves the keyspace unchanged, and can be retried immediately.
 func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	t.Parallel()
-	m, own, admin := startWithAddress(t, member.Engines()[0])
+	m, own, admin := startWithAddress(t, member.StorageEngines()[0])
 	c := member.Connect(t, m)
 	for i := range 16 {
-		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), fmt.Sprint("large ", i), string(make([]byte, 1<<20))); err != nil {
+		if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), fmt.Sprint("large ", i), string(make([]byte, 1<<20))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", "old"); err != nil {
+	if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", "old"); err != nil {
 		t.Fatal(err)
 	}
 	dest := t.TempDir()
 	mustBackup(t, "take", "all", "--to", dest, "--endpoints", admin)
-	if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "k", "new"); err != nil {
+	if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", "new"); err != nil {
 		t.Fatal(err)
 	}
 	// The file has 16 MiB, so the load cannot finish before it is killed.

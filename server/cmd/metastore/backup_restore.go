@@ -26,7 +26,7 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 	var markCompacted bool
 	c := &cobra.Command{Use: "restore NAME --from DESTINATION --data-dir DIR", Short: "Create a member's data directory from a backup"}
 	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
-	f.registerIdentityFlag(c.Flags())
+	f.registerAgeIdentityFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
 	fs := c.Flags()
 	fs.StringVar(&m.DataDir, "data-dir", "", "Data directory to create. Its parent directory needs free space for twice the size of the data.")
@@ -43,7 +43,7 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 	fs.BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
 	fs.Uint32Var((*uint32)(&o.MaxFeatureLevel), maxFeatureLevelFlag, 0, "Maximum feature level of the new cluster, so that it can be rolled "+
 		"back to an older version. Can also be set with "+maxFeatureLevelEnvVar+".")
-	registerUntilFlags(fs, &o.RecoveryTarget)
+	registerRecoveryTargetFlags(fs, &o.RecoveryTarget)
 	fs.StringVar(&o.TargetRevisionKeyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if markCompacted != (o.RevisionBump > 0) {
@@ -62,8 +62,8 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 		if m.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
 		}
-		serverflags.WarnIfMemoryFallback(m.Logger, fs)
-		m.UsesOnlyEtcdSettings = !fs.Changed(serverflags.StorageEngineFlag)
+		serverflags.WarnIfFallingBackToMemoryEngine(m.Logger, fs)
+		m.UsesOnlyEtcdCompatibleSettings = !fs.Changed(serverflags.StorageEngineFlag)
 		o.BackupName, o.Source, o.Codec, o.ExpectedClusterID, o.Logger = args[0], f.location, f.codec, f.clusterID, m.Logger
 		done, err := backup.Restore(ctx, o)
 		if err != nil {
@@ -83,16 +83,16 @@ func (f *backupFlags) newPostRestoreCommand(c *cobra.Command, work func(dir, onc
 		if message != "" {
 			fmt.Fprintln(cmd.OutOrStdout(), message)
 		}
-		return &backupResult{FailureMessage: message}, err
+		return &backupResult{Message: message}, err
 	})
 	return c
 }
 
-func (f *backupFlags) newUndoCommand() *cobra.Command {
+func (f *backupFlags) newUndoRestoreCommand() *cobra.Command {
 	return f.newPostRestoreCommand(&cobra.Command{Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back"}, backup.UndoRestore)
 }
 
-func (f *backupFlags) newFinishCommand() *cobra.Command {
+func (f *backupFlags) newFinishRestoreCommand() *cobra.Command {
 	return f.newPostRestoreCommand(&cobra.Command{Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept"},
 		backup.FinishRestore)
 }

@@ -133,7 +133,7 @@ func TestBackupS3Interrupted(t *testing.T) {
 	p.waitFor(t, c.reached)
 	s.kill()
 	c.release()
-	if r, code := p.result(t); code != exit.Failure || r.FailureReason != failure.Unreachable || !strings.Contains(r.FailureMessage, "lost/snapshot.db") {
+	if r, code := p.result(t); code != exit.Failure || r.FailureReason != failure.Unreachable || !strings.Contains(r.Message, "lost/snapshot.db") {
 		t.Errorf("a backup whose storage is gone ends with %d, %+v", code, r)
 	}
 }
@@ -145,7 +145,7 @@ func TestBackupToS3SurvivesLostMember(t *testing.T) {
 	s.use()
 	at := s.args(s.address)
 	takeWithLostMember(t, partsOfUpload, append(at, "--to", "s3://backups")...)
-	for u := range s.client.ListIncompleteUploads(member.Timeout(t, 10*time.Second), "backups", "", true) {
+	for u := range s.client.ListIncompleteUploads(member.ContextWithTimeout(t, 10*time.Second), "backups", "", true) {
 		t.Errorf("the bucket has an upload of %s: %v", u.Key, u.Err)
 	}
 	mustBackup(t, append([]string{"delete", "b", "--from", "s3://backups"}, at...)...)

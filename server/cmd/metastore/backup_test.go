@@ -30,7 +30,7 @@ func backupCommand(t *testing.T, args ...string) (backupResult, int) {
 	if err := json.Unmarshal(b, &r); err != nil || len(b) > maxResultFileBytes {
 		t.Fatalf("backup %q: result of %d bytes: %v\n%s", args, len(b), err, b)
 	}
-	if r.Succeeded != (code == 0) || r.Succeeded != (r.FailureMessage == "") || !r.Succeeded && !strings.Contains(errs, r.FailureMessage[:min(len(r.FailureMessage), 100)]) {
+	if r.Succeeded != (code == 0) || r.Succeeded != (r.Message == "") || !r.Succeeded && !strings.Contains(errs, r.Message[:min(len(r.Message), 100)]) {
 		t.Fatalf("backup %q ends with %d, says %q, and its result is %s", args, code, errs, b)
 	}
 	return r, code
@@ -41,7 +41,7 @@ func mustBackup(t *testing.T, args ...string) backupResult {
 	t.Helper()
 	r, code := backupCommand(t, args...)
 	if code != 0 {
-		t.Fatalf("backup %q ends with %d: %s: %s", args, code, r.FailureReason, r.FailureMessage)
+		t.Fatalf("backup %q ends with %d: %s: %s", args, code, r.FailureReason, r.Message)
 	}
 	return r
 }
@@ -54,8 +54,8 @@ func wantRefused(t *testing.T, reason failure.Reason, text string, args ...strin
 	if reason == failure.InvalidArgument {
 		want = exit.InvalidUsage
 	}
-	if code != want || r.FailureReason != reason || !strings.Contains(r.FailureMessage, text) {
-		t.Errorf("backup %q ends with %d, %s: %q; want %d, %s: %q", args, code, r.FailureReason, r.FailureMessage, want, reason, text)
+	if code != want || r.FailureReason != reason || !strings.Contains(r.Message, text) {
+		t.Errorf("backup %q ends with %d, %s: %q; want %d, %s: %q", args, code, r.FailureReason, r.Message, want, reason, text)
 	}
 	return r
 }
@@ -79,7 +79,7 @@ func restoreArgs(m *member.Member, name, from string, more ...string) []string {
 // fillHistory writes keys with a compacted history, deletions and leases.
 func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 	t.Helper()
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	lease, err := c.Grant(ctx, 3600)
 	if err != nil {
 		t.Fatal(err)
@@ -107,11 +107,11 @@ func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 func wantMatchesManifest(t *testing.T, m *member.Member, want *backup.Manifest) {
 	t.Helper()
 	c := member.Connect(t, m)
-	h, err := c.HashKV(member.Timeout(t, 5*time.Second), m.ClientAddr, want.Revision)
+	h, err := c.HashKV(member.ContextWithTimeout(t, 5*time.Second), m.ClientAddr, want.Revision)
 	if err != nil || h.Hash != want.KVHash || max(h.CompactRevision, 0) != want.CompactRevision {
 		t.Errorf("%s has the hash %v, want %d of %d: %v", m.Name, h, want.KVHash, want.CompactRevision, err)
 	}
-	r, err := c.Get(member.Timeout(t, 5*time.Second), "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(want.Revision))
+	r, err := c.Get(member.ContextWithTimeout(t, 5*time.Second), "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(want.Revision))
 	if err != nil || r.Count != want.KeyCount {
 		t.Errorf("%s has the keys %v, want %d: %v", m.Name, r, want.KeyCount, err)
 	}
@@ -121,11 +121,11 @@ func wantMatchesManifest(t *testing.T, m *member.Member, want *backup.Manifest) 
 // new three-member cluster with the same contents.
 func TestBackupRestoresCluster(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3)
 		fillHistory(t, member.Connect(t, members...), 20)
 		dest, scratch := t.TempDir(), t.TempDir()
-		lead, err := member.Connect(t, member.Leader(t, members)).Status(member.Timeout(t, 5*time.Second), member.Leader(t, members).ClientAddr)
+		lead, err := member.Connect(t, member.Leader(t, members)).Status(member.ContextWithTimeout(t, 5*time.Second), member.Leader(t, members).ClientAddr)
 		if err != nil {
 			t.Fatal(err)
 		}

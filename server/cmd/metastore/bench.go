@@ -64,11 +64,11 @@ func newBenchScenarioCommand(s bench.Scenario) *cobra.Command {
 			if report == nil {
 				return err
 			}
-			return errors.Join(err, report.PrintTable(cmd.OutOrStdout()), writeOptionalFile(jsonFile, func(w io.Writer) error {
+			return errors.Join(err, report.PrintTable(cmd.OutOrStdout()), writeFileIfRequested(jsonFile, func(w io.Writer) error {
 				e := json.NewEncoder(w)
 				e.SetIndent("", "  ")
 				return e.Encode(report)
-			}), writeOptionalFile(svgFile, report.WriteSVGPlot))
+			}), writeFileIfRequested(svgFile, report.WriteSVGPlot))
 		},
 	}
 	fs := cmd.Flags()
@@ -80,8 +80,8 @@ func newBenchScenarioCommand(s bench.Scenario) *cobra.Command {
 	return cmd
 }
 
-// writeOptionalFile creates the named file and fills it with write. It does nothing if name is empty.
-func writeOptionalFile(name string, write func(io.Writer) error) error {
+// writeFileIfRequested creates the named file and fills it with write. It does nothing if name is empty.
+func writeFileIfRequested(name string, write func(io.Writer) error) error {
 	if name == "" {
 		return nil
 	}

@@ -44,23 +44,23 @@ func mustCheck(m *member.Member, args ...string) (r check.Report) {
 // hash after a restart. One member received its state as a snapshot.
 func TestSoakCheckAfterKill(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")
 		members[2].Kill()
 		c := member.Connect(t, members[:2]...)
-		l := member.StartLoad(c, 8)
+		l := member.StartWriteLoad(c, 8)
 		member.Eventually(t, 2*time.Minute, func() error {
-			if n := l.Writes.Load(); n < 1500 {
+			if n := l.AckedWriteCount.Load(); n < 1500 {
 				return fmt.Errorf("%d writes", n)
 			}
 			return nil
 		})
 		// Without history, the state is smaller than the WAL, so the member flushes the state to disk.
-		r, err := c.Get(member.Timeout(t, member.RequestTimeout), "k")
+		r, err := c.Get(member.ContextWithTimeout(t, member.RequestTimeout), "k")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Compact(member.Timeout(t, member.RequestTimeout), r.Header.Revision); err != nil {
+		if _, err := c.Compact(member.ContextWithTimeout(t, member.RequestTimeout), r.Header.Revision); err != nil {
 			t.Fatal(err)
 		}
 		member.Eventually(t, 2*time.Minute, func() error {
@@ -100,7 +100,7 @@ func TestSoakCheckAfterKill(t *testing.T) {
 		}
 		member.StartAll(members)
 		l.Verify(t, member.Connect(t, members...))
-		h, err := member.Connect(t, members[0]).HashKV(member.Timeout(t, member.RequestTimeout), members[0].ClientAddr, rev)
+		h, err := member.Connect(t, members[0]).HashKV(member.ContextWithTimeout(t, member.RequestTimeout), members[0].ClientAddr, rev)
 		if err != nil || h.Hash != want {
 			t.Errorf("the member tells %v, %v, check told %d", h, err, want)
 		}
@@ -109,11 +109,11 @@ func TestSoakCheckAfterKill(t *testing.T) {
 
 func TestCheckPrints(t *testing.T) {
 	t.Parallel()
-	m := member.New(t, "solo", member.Engines()[0])
+	m := member.New(t, "solo", member.StorageEngines()[0])
 	m.Start()
 	m.WaitServing()
 	mustKeyspace(t, m, "create", "tenant")
-	if _, err := member.Connect(t, m).Put(member.Timeout(t, member.RequestTimeout), "k", "v"); err != nil {
+	if _, err := member.Connect(t, m).Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	m.Terminate()

@@ -63,7 +63,7 @@ func (c *connectionFlags) registerEndpointFlags(fs *pflag.FlagSet) {
 // certificates of the member running in this container.
 func (c *connectionFlags) clientConfig(in io.Reader) (config clientv3.Config, err error) {
 	if len(c.endpoints) == 0 {
-		local, err := discoverLocalAccess()
+		local, err := discoverLocalConnection()
 		if err != nil {
 			return config, fmt.Errorf("read connection defaults from the local member: %w", err)
 		}

@@ -27,7 +27,7 @@ func newCtlCommand() *cobra.Command {
 		Use: "ctl", Short: "Run etcdctl commands against a cluster", DisableFlagParsing: true,
 		RunE: func(_ *cobra.Command, args []string) error {
 			cobra.EnablePrefixMatching = true // as in etcdctl, "member l" means "member list"
-			local, err := discoverLocalAccess()
+			local, err := discoverLocalConnection()
 			if err != nil {
 				fmt.Fprintf(os.Stderr, "metastore ctl: cannot read connection defaults from the local member: %v\n", err)
 			}
@@ -36,13 +36,13 @@ func newCtlCommand() *cobra.Command {
 			return root.Execute()
 		},
 	}
-	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRootCommand(localMemberAccess{}).Help() }) // Help only prints text, so its error does not matter
+	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRootCommand(localMemberConnection{}).Help() }) // Help only prints text, so its error does not matter
 	return ctl
 }
 
 // newEtcdctlRootCommand assembles etcdctl's commands, as package ctlv3 does. That package's root command cannot be
 // reused, because it calls itself etcdctl in all help texts and does not accept different defaults.
-func newEtcdctlRootCommand(local localMemberAccess) *cobra.Command {
+func newEtcdctlRootCommand(local localMemberConnection) *cobra.Command {
 	root := &cobra.Command{
 		Use: "ctl", Long: ctlLongHelp, SilenceUsage: true, SilenceErrors: true,
 		Annotations:       map[string]string{cobra.CommandDisplayNameAnnotation: "metastore ctl"},
@@ -109,7 +109,7 @@ func applyPasswordStdin(cmd *cobra.Command) error {
 
 // registerEtcdctlFlags registers etcdctl's global flags, with etcdctl's help texts. The commands look these
 // flags up by name.
-func registerEtcdctlFlags(fs *pflag.FlagSet, local localMemberAccess) {
+func registerEtcdctlFlags(fs *pflag.FlagSet, local localMemberConnection) {
 	fs.StringSlice("endpoints", []string{local.endpoint}, "gRPC endpoints")
 	fs.Bool("debug", false, "enable client-side debug logging")
 	fs.StringP("write-out", "w", "simple", "set the output format (fields, json, protobuf, simple, table)")

@@ -27,7 +27,7 @@ func startPod(t *testing.T, settings string) (*member.Member, ctl) {
 	if err := os.WriteFile(file, []byte(all), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m.StartArgs([]string{"--config-file=" + file})
+	m.StartWithArgs([]string{"--config-file=" + file})
 	c := ctl{t: t, environment: []string{fmt.Sprintf("%s=/proc/%d", inContainerOf, m.PID())}}
 	member.Eventually(t, 20*time.Second, func() error {
 		if out, err := c.command("endpoint", "health").CombinedOutput(); err != nil {

@@ -49,11 +49,11 @@ func TestLocalAccess(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		want := localMemberAccess{endpoint: c.want}
+		want := localMemberConnection{endpoint: c.want}
 		if c.tls {
-			want = localMemberAccess{endpoint: c.want, caCertFile: cert, certFile: cert, keyFile: key}
+			want = localMemberConnection{endpoint: c.want, caCertFile: cert, certFile: cert, keyFile: key}
 		}
-		if got, err := localAccessFromConfig(&conf); err != nil || got != want {
+		if got, err := localConnectionFromConfig(&conf); err != nil || got != want {
 			t.Errorf("%s: got %+v, %v, want %+v", c.listen, got, err, want)
 		}
 	}
@@ -62,19 +62,19 @@ func TestLocalAccess(t *testing.T) {
 // If the member's certificate is not valid for client authentication, ctl warns unless another certificate is
 // specified.
 func TestCtlWithACertificateForServers(t *testing.T) {
-	dir := member.WriteCerts(t, member.ServerOnlyCert)
+	dir := member.WriteCerts(t, member.ServerOnlyCertName)
 	config := config.Default()
 	config.ListenClientURLs = []url.URL{{Scheme: "https", Host: "0.0.0.0:1"}}
-	config.ClientTLS.CertFile, config.ClientTLS.KeyFile = filepath.Join(dir, member.ServerOnlyCert+".pem"), filepath.Join(dir, member.ServerOnlyCert+".key")
-	if got, err := localAccessFromConfig(&config); err != nil || got.clientCertWarning != "" {
+	config.ClientTLS.CertFile, config.ClientTLS.KeyFile = filepath.Join(dir, member.ServerOnlyCertName+".pem"), filepath.Join(dir, member.ServerOnlyCertName+".key")
+	if got, err := localConnectionFromConfig(&config); err != nil || got.clientCertWarning != "" {
 		t.Errorf("no client has to show a certificate: got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertAuth = true
-	if got, err := localAccessFromConfig(&config); err != nil || !strings.Contains(got.clientCertWarning, "specify another with --cert and --key") {
+	if got, err := localConnectionFromConfig(&config); err != nil || !strings.Contains(got.clientCertWarning, "specify another with --cert and --key") {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertFile, config.ClientTLS.ClientKeyFile = "client.pem", "client.key"
-	if got, err := localAccessFromConfig(&config); err != nil || got.clientCertWarning != "" || got.certFile != "client.pem" || got.keyFile != "client.key" {
+	if got, err := localConnectionFromConfig(&config); err != nil || got.clientCertWarning != "" || got.certFile != "client.pem" || got.keyFile != "client.key" {
 		t.Errorf("with a certificate for clients: got %+v, %v", got, err)
 	}
 }
@@ -107,7 +107,7 @@ func TestCtlBeforeTheMemberRestarts(t *testing.T) {
 		}
 		conf.ClientTLS.CertFile, conf.ClientTLS.KeyFile = file("store.pem"), file("store.key")
 		conf.ClientTLS.ClientCertFile, conf.ClientTLS.ClientKeyFile = file("admin.pem"), file("admin.key")
-		if got, err := localAccessFromConfig(&conf); err != nil || got.certFile != want {
+		if got, err := localConnectionFromConfig(&conf); err != nil || got.certFile != want {
 			t.Errorf("the member knows %s: got %+v, %v", authority, got, err)
 		}
 	}

@@ -20,11 +20,11 @@ func TestDashboardWithTLSAndUsers(t *testing.T) {
 	dir := member.WriteCerts(t, "server")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	m := member.New(t, "guarded", config.EngineMemory)
-	m.StartArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+file("server.pem"), "--key-file="+file("server.key"),
+	m.StartWithArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+file("server.pem"), "--key-file="+file("server.key"),
 		"--listen-client-urls=https://"+m.ClientAddr, "--advertise-client-urls=https://"+m.ClientAddr))
 	root := member.ConnectWithCert(t, dir, "server", m)
 	member.Eventually(t, member.StartTimeout, func() error {
-		_, err := root.Get(member.Timeout(t, member.StartTimeout), "x")
+		_, err := root.Get(member.ContextWithTimeout(t, member.StartTimeout), "x")
 		return err
 	})
 	member.EnableAuth(t, root)
@@ -52,7 +52,7 @@ func TestSoakDashboardOutlivesItsMember(t *testing.T) {
 	members[0].Terminate()
 	endTokens := func() {
 		member.Eventually(t, member.StartTimeout, func() error {
-			_, err := root.UserChangePassword(member.Timeout(t, 10*time.Second), "root", "top")
+			_, err := root.UserChangePassword(member.ContextWithTimeout(t, 10*time.Second), "root", "top")
 			return err
 		})
 	}

@@ -84,7 +84,7 @@ func TestFilesOfAnotherUser(t *testing.T) {
 	} {
 		out, code := runUnprivileged(t, c.args...)
 		if code == 0 || !strings.Contains(out, c.want) || !strings.Contains(out, fmt.Sprintf("chown %d", unprivilegedUID)) {
-			t.Errorf("%s: exit code %d, %q lacks %q", c.name, code, member.Tail(out, 3), c.want)
+			t.Errorf("%s: exit code %d, %q lacks %q", c.name, code, member.LastLines(out, 3), c.want)
 		}
 	}
 }

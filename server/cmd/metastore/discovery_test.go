@@ -93,7 +93,7 @@ func startWithoutInitialCluster(m *member.Member, extra ...string) {
 			args = append(args, a)
 		}
 	}
-	m.StartArgs(append(args, extra...))
+	m.StartWithArgs(append(args, extra...))
 }
 
 // wantMembers waits until all members respond and list n members.
@@ -102,7 +102,7 @@ func wantMembers(t *testing.T, members []*member.Member, n int) {
 	for _, m := range members {
 		m.WaitServing()
 		member.Eventually(t, 20*time.Second, func() error {
-			list, err := member.Connect(t, m).MemberList(member.Timeout(t, 5*time.Second))
+			list, err := member.Connect(t, m).MemberList(member.ContextWithTimeout(t, 5*time.Second))
 			if err == nil && len(list.Members) != n {
 				err = fmt.Errorf("%s knows %v", m.Name, list.Members)
 			}
@@ -114,8 +114,8 @@ func wantMembers(t *testing.T, members []*member.Member, n int) {
 // Members discover each other through DNS SRV records. A member that is not listed is rejected.
 func TestDiscoverBySRV(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 3)
-	stranger, lost := member.New(t, "stranger", member.Engines()[0]), member.New(t, "lost", member.Engines()[0])
+	members := member.NewCluster(t, member.StorageEngines()[0], 3)
+	stranger, lost := member.New(t, "stranger", member.StorageEngines()[0]), member.New(t, "lost", member.StorageEngines()[0])
 	dns := startDNS(t, "_etcd-server-blue._tcp.test.", members, 0)
 	for _, m := range append([]*member.Member{stranger, lost}, members...) {
 		m.Env = append(m.Env, dns)
@@ -130,12 +130,12 @@ func TestDiscoverBySRV(t *testing.T) {
 	members[2].WaitServing()
 
 	startWithoutInitialCluster(stranger, "--discovery-srv=test", "--discovery-srv-name=blue")
-	if code := stranger.ExitCode(20 * time.Second); code == 0 || !strings.Contains(stranger.Output.String(), `cannot find local etcd member \"stranger\" in SRV records`) &&
+	if code := stranger.WaitForExitCode(20 * time.Second); code == 0 || !strings.Contains(stranger.Output.String(), `cannot find local etcd member \"stranger\" in SRV records`) &&
 		!strings.Contains(stranger.Output.String(), `cannot find local etcd member "stranger" in SRV records`) {
 		t.Errorf("a stranger ends with %d:\n%s", code, stranger.Output)
 	}
 	startWithoutInitialCluster(lost, "--discovery-srv=elsewhere")
-	if code := lost.ExitCode(20 * time.Second); code == 0 || !strings.Contains(lost.Output.String(), "error querying DNS SRV records for _etcd-server") {
+	if code := lost.WaitForExitCode(20 * time.Second); code == 0 || !strings.Contains(lost.Output.String(), "error querying DNS SRV records for _etcd-server") {
 		t.Errorf("without records a member ends with %d:\n%s", code, lost.Output)
 	}
 }
@@ -143,8 +143,8 @@ func TestDiscoverBySRV(t *testing.T) {
 // A joining member needs DNS until it has received its initial state.
 func TestJoinerDiscoversAgain(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 1)
-	joiner := member.NewJoiner(t, "joiner", member.Engines()[0], nil)
+	members := member.NewCluster(t, member.StorageEngines()[0], 1)
+	joiner := member.NewJoiningMember(t, "joiner", member.StorageEngines()[0], nil)
 	dns := startDNS(t, "_etcd-server._tcp.test.", []*member.Member{members[0], joiner}, 0)
 	joiner.Env = append(joiner.Env, dns)
 	members[0].Start()
@@ -171,7 +171,7 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 // Discovery succeeds even if every DNS response is slow, as when the first name server is down.
 func TestSoakSlowDNS(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 3)
+	members := member.NewCluster(t, member.StorageEngines()[0], 3)
 	dns := startDNS(t, "", members, 3500*time.Millisecond)
 	for i, m := range members {
 		_, port, _ := net.SplitHostPort(m.PeerAddr)
@@ -184,26 +184,26 @@ func TestSoakSlowDNS(t *testing.T) {
 // Members discover each other through a discovery cluster, up to the number in its size key.
 func TestDiscoverByToken(t *testing.T) {
 	t.Parallel()
-	registry := member.StartCluster(t, member.Engines()[0], 1)
+	registry := member.StartCluster(t, member.StorageEngines()[0], 1)
 	c := member.Connect(t, registry...)
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	discovery := []string{"--discovery-token=tok", "--discovery-endpoints=http://" + registry[0].ClientAddr}
-	early := member.New(t, "early", member.Engines()[0])
+	early := member.New(t, "early", member.StorageEngines()[0])
 	startWithoutInitialCluster(early, discovery...)
-	if code := early.ExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(early.Output.String(), "discovery: size key not found") {
+	if code := early.WaitForExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(early.Output.String(), "discovery: size key not found") {
 		t.Errorf("without a size a member ends with %d:\n%s", code, early.Output)
 	}
 	if _, err := c.Put(ctx, "/_etcd/registry/tok/_config/size", "3"); err != nil {
 		t.Fatal(err)
 	}
-	members := member.NewCluster(t, member.Engines()[0], 3)
+	members := member.NewCluster(t, member.StorageEngines()[0], 3)
 	for _, m := range members {
 		startWithoutInitialCluster(m, discovery...)
 	}
 	wantMembers(t, members, 3)
-	late := member.New(t, "late", member.Engines()[0])
+	late := member.New(t, "late", member.StorageEngines()[0])
 	startWithoutInitialCluster(late, discovery...)
-	if code := late.ExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(late.Output.String(), "discovery: cluster is full") {
+	if code := late.WaitForExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(late.Output.String(), "discovery: cluster is full") {
 		t.Errorf("a fourth member ends with %d:\n%s", code, late.Output)
 	}
 	// After bootstrapping, a member no longer needs the discovery cluster.
@@ -216,11 +216,11 @@ func TestDiscoverByToken(t *testing.T) {
 // A signal terminates a member that is waiting for its peers.
 func TestDiscoveryEndsWithASignal(t *testing.T) {
 	t.Parallel()
-	registry := member.StartCluster(t, member.Engines()[0], 1)
-	if _, err := member.Connect(t, registry...).Put(member.Timeout(t, time.Minute), "/_etcd/registry/tok/_config/size", "2"); err != nil {
+	registry := member.StartCluster(t, member.StorageEngines()[0], 1)
+	if _, err := member.Connect(t, registry...).Put(member.ContextWithTimeout(t, time.Minute), "/_etcd/registry/tok/_config/size", "2"); err != nil {
 		t.Fatal(err)
 	}
-	m := member.New(t, "alone", member.Engines()[0])
+	m := member.New(t, "alone", member.StorageEngines()[0])
 	startWithoutInitialCluster(m, "--discovery-token=tok", "--discovery-endpoints="+registry[0].ClientAddr)
 	member.Eventually(t, 20*time.Second, func() error {
 		if !strings.Contains(m.Output.String(), "waiting for peers") {
@@ -229,5 +229,5 @@ func TestDiscoveryEndsWithASignal(t *testing.T) {
 		return nil
 	})
 	m.Signal(os.Interrupt)
-	m.ExitCode(15 * time.Second)
+	m.WaitForExitCode(15 * time.Second)
 }

@@ -36,7 +36,7 @@ func TestDataDirOfEtcd(t *testing.T) {
 	fresh := m.Dir
 	m.Dir = etcd
 	m.Start()
-	if code := m.ExitCode(member.RequestTimeout); code != exit.WrongDataDir {
+	if code := m.WaitForExitCode(member.RequestTimeout); code != exit.WrongDataDir {
 		t.Errorf("exit code %d, want %d", code, exit.WrongDataDir)
 	}
 	if names, err := os.ReadDir(etcd); err != nil || len(names) != 1 {
@@ -45,7 +45,7 @@ func TestDataDirOfEtcd(t *testing.T) {
 	_, last, _ := strings.Cut(m.Output.String(), "\nmetastore: ")
 	_, advice, found := strings.Cut(last, ": metastore snapshot restore ")
 	if !found {
-		t.Fatalf("it names no command:\n%s", member.Tail(m.Output.String(), 3))
+		t.Fatalf("it names no command:\n%s", member.LastLines(m.Output.String(), 3))
 	}
 	m.Dir = fresh
 	args := append([]string{"snapshot", "restore"}, strings.Fields(strings.Replace(advice, "NEW", fresh, 1))...)
@@ -55,7 +55,7 @@ func TestDataDirOfEtcd(t *testing.T) {
 	}
 	m.Start()
 	m.WaitServing()
-	r, err := member.Connect(t, m).Get(member.Timeout(t, 5*time.Second), "key/001")
+	r, err := member.Connect(t, m).Get(member.ContextWithTimeout(t, 5*time.Second), "key/001")
 	if err != nil || len(r.Kvs) != 1 {
 		t.Errorf("etcd's key: %v, %v", r, err)
 	}
@@ -77,7 +77,7 @@ func TestTakeOverAfterCrashOfEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := startEtcd(t, dir, peer)
-	if _, err := e.client3.Put(member.Timeout(t, time.Minute), "k", "v"); err != nil {
+	if _, err := e.client3.Put(member.ContextWithTimeout(t, time.Minute), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	e.stop()
@@ -88,7 +88,7 @@ func TestTakeOverAfterCrashOfEtcd(t *testing.T) {
 		t.Errorf("after a crash: exit code %d: %s", code, errs)
 	}
 	e = startEtcd(t, dir, peer)
-	if _, err := e.client3.Put(member.Timeout(t, time.Minute), "k", "v", clientv3.WithLease(1)); err == nil {
+	if _, err := e.client3.Put(member.ContextWithTimeout(t, time.Minute), "k", "v", clientv3.WithLease(1)); err == nil {
 		t.Fatal("a put with an unknown lease succeeded") // the failed put is in the WAL, but changes nothing
 	}
 	e.stop()

@@ -70,7 +70,7 @@ func (c ctl) want(want string, args ...string) {
 // etcdctl's commands work against a three-member cluster.
 func TestEtcdctl(t *testing.T) {
 	t.Parallel()
-	engine := member.Engines()[0]
+	engine := member.StorageEngines()[0]
 	// The strict reconfiguration check would reject a new member until the others have been connected for
 	// five seconds.
 	members := member.StartCluster(t, engine, 3, "--strict-reconfig-check=false")
@@ -164,7 +164,7 @@ func (c ctl) maintenance(members []*member.Member) {
 	if other == lead {
 		other = members[1]
 	}
-	s, err := member.Connect(c.t, other).Status(member.Timeout(c.t, 5*time.Second), other.ClientAddr)
+	s, err := member.Connect(c.t, other).Status(member.ContextWithTimeout(c.t, 5*time.Second), other.ClientAddr)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func (c ctl) maintenance(members []*member.Member) {
 
 func (c ctl) members(engine string, members []*member.Member) {
 	c.t.Helper()
-	m := member.NewJoiner(c.t, "joiner", engine, members)
+	m := member.NewJoiningMember(c.t, "joiner", engine, members)
 	member.Eventually(c.t, 20*time.Second, func() error {
 		out, err := c.command("member", "add", "joiner", "--learner", "--peer-urls=http://"+m.PeerAddr).CombinedOutput()
 		if err != nil {
@@ -214,7 +214,7 @@ func (c ctl) memberID(m *member.Member) uint64 {
 		c.t.Fatal(err)
 	}
 	defer cl.Close()
-	if list, err = cl.MemberList(member.Timeout(c.t, 5*time.Second)); err != nil {
+	if list, err = cl.MemberList(member.ContextWithTimeout(c.t, 5*time.Second)); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, o := range list.Members {

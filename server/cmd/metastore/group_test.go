@@ -82,7 +82,7 @@ func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...s
 // etcdctl behaves in a keyspace of any group as it does against etcd. The keyspace has its own users.
 func TestSoakEtcdctlInGroups(t *testing.T) {
 	t.Parallel()
-	members := member.StartCluster(t, member.Engines()[0], 3, "--keyspace-domain=test", "--bcrypt-cost=4")
+	members := member.StartCluster(t, member.StorageEngines()[0], 3, "--keyspace-domain=test", "--bcrypt-cost=4")
 	dns := startDNS(t, "", members, 0) // the server resolves host0.test, host1.test and so on
 	addGroups(t, members)
 	var all []ctl
@@ -116,7 +116,7 @@ func TestSoakEtcdctlInGroups(t *testing.T) {
 // from a backup.
 func TestSoakKeyspacesInGroups(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, keyspaceFlag)
 		addGroups(t, members)
 		want := map[string]string{}
@@ -165,7 +165,7 @@ func TestSoakKeyspacesInGroups(t *testing.T) {
 func useThroughAll(t *testing.T, members []*member.Member, name string) (awaitExpiry func()) {
 	t.Helper()
 	const leaseSeconds = 10
-	ctx := member.Timeout(t, 2*time.Minute)
+	ctx := member.ContextWithTimeout(t, 2*time.Minute)
 	watch := keyspaceClient(t, name, members[0]).Watch(ctx, "from-", clientv3.WithPrefix(), clientv3.WithRev(1))
 	lease, err := keyspaceClient(t, name, members[1]).Grant(ctx, leaseSeconds)
 	if err != nil {
@@ -223,7 +223,7 @@ func restoreGroups(t *testing.T, members []*member.Member, want map[string]strin
 	}
 	onGroups(t, m).want("Group 2 is ready", "add")
 	putInGroup(t, m, 2, "new", "create", "new")
-	if _, err := keyspaceClient(t, "new", m).Put(member.Timeout(t, 10*time.Second), "k", "v"); err != nil {
+	if _, err := keyspaceClient(t, "new", m).Put(member.ContextWithTimeout(t, 10*time.Second), "k", "v"); err != nil {
 		t.Error(err)
 	}
 }
@@ -233,7 +233,7 @@ func restoreGroups(t *testing.T, members []*member.Member, want map[string]strin
 func TestGroupCommandsWithUsers(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
-	m.StartArgs(append(m.Args(), keyspaceFlag, "--bcrypt-cost=4"))
+	m.StartWithArgs(append(m.Args(), keyspaceFlag, "--bcrypt-cost=4"))
 	m.WaitServing()
 	open := onGroups(t, m)
 	open.want("1      ", "list")
@@ -249,7 +249,7 @@ func TestGroupCommandsWithUsers(t *testing.T) {
 	keyspaces := subcommands{t, []string{"keyspace", "--endpoints=" + m.ClientURL(), "--user=root:top"}}
 	keyspaces.want("is ready", "create", "tenant")
 	tenant := metastorepb.NewGroupsClient(keyspaceClient(t, "tenant", m).ActiveConnection())
-	ctx := member.Timeout(t, member.RequestTimeout)
+	ctx := member.ContextWithTimeout(t, member.RequestTimeout)
 	_, added := tenant.Add(ctx, &metastorepb.GroupAddRequest{})
 	_, listed := tenant.List(ctx, &metastorepb.GroupListRequest{})
 	for what, err := range map[string]error{"add": added, "list": listed} {

@@ -93,7 +93,7 @@ func TestKeyspaceOfAnEtcd(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, filepath.Join(t.TempDir(), "etcd"), freeport.On("127.0.0.1"))
 	fillHistory(t, etcd.client3, 20)
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	lease, err := etcd.client3.Grant(ctx, 1000)
 	if err != nil {
 		t.Fatal(err)
@@ -109,9 +109,9 @@ func TestKeyspaceOfAnEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := save(t, etcd.client3)
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		m := member.New(t, "m0", engine)
-		m.StartArgs(append(m.Args(), "--keyspace-domain="+testDomain))
+		m.StartWithArgs(append(m.Args(), "--keyspace-domain="+testDomain))
 		m.WaitServing()
 		k := subcommands{t, []string{"keyspace", "--endpoints=http://" + m.ClientAddr}}
 		k.want("Keyspace moved is ready", "import", "moved", file)
@@ -124,7 +124,7 @@ func TestKeyspaceOfAnEtcd(t *testing.T) {
 		k.want("has no alarms", "disarm", "restored")
 		wantStatus(t, out)
 		back := restoreEtcd(t, out, 0)
-		ctx := member.Timeout(t, time.Minute) // the earlier context may have expired while this subtest waited to run
+		ctx := member.ContextWithTimeout(t, time.Minute) // the earlier context may have expired while this subtest waited to run
 		for name, c := range map[string]*clientv3.Client{"the keyspace": tenantClient(t, m, "moved"), "the etcd that was restored from it": back.client3} {
 			hash, err := c.HashKV(ctx, c.Endpoints()[0], want.Header.Revision)
 			if err != nil || hash.Hash != want.Hash {
@@ -190,11 +190,11 @@ func TestKeyspaceCommandsThatFail(t *testing.T) {
 func TestUndeleteCommands(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
-	m.StartArgs(append(m.Args(), "--keyspace-domain="+testDomain))
+	m.StartWithArgs(append(m.Args(), "--keyspace-domain="+testDomain))
 	m.WaitServing()
 	k := subcommands{t, []string{"keyspace", "--endpoints=http://" + m.ClientAddr}}
 	k.want("is ready", "create", "a")
-	if _, err := tenantClient(t, m, "a").Put(member.Timeout(t, time.Minute), "k", "v"); err != nil {
+	if _, err := tenantClient(t, m, "a").Put(member.ContextWithTimeout(t, time.Minute), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	k.want("run: metastore keyspace undelete a\n", "delete", "a")
@@ -206,7 +206,7 @@ func TestUndeleteCommands(t *testing.T) {
 	k.refuse(1, `soft-deleted keyspace "b" not found`, "undelete", "b")
 	k.refuse(1, `soft-deleted keyspace "a" not found`, "undelete", "a", "--id=7")
 	k.want("Keyspace b is undeleted.", "undelete", "a", "--as=b")
-	if r, err := tenantClient(t, m, "b").Get(member.Timeout(t, time.Minute), "k"); err != nil || r.Count != 1 {
+	if r, err := tenantClient(t, m, "b").Get(member.ContextWithTimeout(t, time.Minute), "k"); err != nil || r.Count != 1 {
 		t.Errorf("it has %v, %v", r, err)
 	}
 	k.want("is deleted", "delete", "b")
@@ -235,7 +235,7 @@ func TestDeleteWarning(t *testing.T) {
 func TestKeyspaceCommandsWithUsers(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
-	m.StartArgs(append(m.Args(), "--bcrypt-cost=4"))
+	m.StartWithArgs(append(m.Args(), "--bcrypt-cost=4"))
 	m.WaitServing()
 	open := subcommands{t, []string{"keyspace", "--endpoints=http://" + m.ClientAddr}}
 	open.want("is ready", "create", "a")

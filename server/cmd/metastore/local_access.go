@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// localMemberAccess holds the endpoint and TLS files for connecting to a member on the same machine.
-type localMemberAccess struct {
+// localMemberConnection holds the endpoint and TLS files for connecting to a member on the same machine.
+type localMemberConnection struct {
 	endpoint                      string
 	caCertFile, certFile, keyFile string
 	// clientCertWarning, if not empty, explains why the member will reject the client certificate in
@@ -32,10 +32,10 @@ var tlsProbeTimeout = 2 * time.Second
 // initProcessDir is the /proc directory of the container's main process. Tests override it.
 var initProcessDir = "/proc/1"
 
-// discoverLocalAccess returns the connection settings for the member running in this container, based on its
+// discoverLocalConnection returns the connection settings for the member running in this container, based on its
 // command line, environment and config file. If there is no such member, it returns etcd's default endpoint.
-func discoverLocalAccess() (localMemberAccess, error) {
-	a := localMemberAccess{endpoint: "127.0.0.1:2379"}
+func discoverLocalConnection() (localMemberConnection, error) {
+	a := localMemberConnection{endpoint: "127.0.0.1:2379"}
 	line, err := os.ReadFile(filepath.Join(initProcessDir, "cmdline"))
 	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
 	if err != nil || filepath.Base(args[0]) != "metastore" || len(args) > 1 && !strings.HasPrefix(args[1], "-") {
@@ -45,12 +45,12 @@ func discoverLocalAccess() (localMemberAccess, error) {
 	if err != nil {
 		return a, err
 	}
-	return localAccessFromConfig(&c)
+	return localConnectionFromConfig(&c)
 }
 
-// localAccessFromConfig derives the connection settings from a member's configuration. It prefers a listener
+// localConnectionFromConfig derives the connection settings from a member's configuration. It prefers a listener
 // without TLS, which needs no certificate and is safe because the traffic stays on the machine.
-func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
+func localConnectionFromConfig(c *config.Config) (localMemberConnection, error) {
 	secure := func(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 	u := c.ListenClientURLs[0]
 	if i := slices.IndexFunc(c.ListenClientURLs, func(u url.URL) bool { return !secure(u) }); i >= 0 {
@@ -61,11 +61,11 @@ func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
 	}
 	info := c.ClientTLS
 	if !secure(u) || info.CertFile == "" {
-		return localMemberAccess{endpoint: u.String()}, nil
+		return localMemberConnection{endpoint: u.String()}, nil
 	}
 	serverCert, err := tls.LoadX509KeyPair(info.CertFile, info.KeyFile)
 	if err != nil {
-		return localMemberAccess{endpoint: u.String()}, err
+		return localMemberConnection{endpoint: u.String()}, err
 	}
 	// If the certificate is not valid for the listen address, use an advertised URL, as other clients do.
 	for _, advertised := range c.AdvertiseClientURLs {
@@ -75,7 +75,7 @@ func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
 	}
 	// Trust the member's own server certificate in place of a CA, because the member's configuration does not
 	// say which CA issued that certificate. As a result, no other server is trusted.
-	a := localMemberAccess{endpoint: u.String(), caCertFile: info.CertFile, certFile: info.ClientCertFile, keyFile: info.ClientKeyFile}
+	a := localMemberConnection{endpoint: u.String(), caCertFile: info.CertFile, certFile: info.ClientCertFile, keyFile: info.ClientKeyFile}
 	if a.certFile == "" || !a.isClientCertAccepted(u) {
 		a.certFile, a.keyFile = info.CertFile, info.KeyFile
 		if usages := serverCert.Leaf.ExtKeyUsage; info.ClientCertAuth && len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
@@ -89,7 +89,7 @@ func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
 // isClientCertAccepted reports whether the running member trusts the CA that issued the client certificate.
 // The two can disagree if the member's configuration has changed since it started. If the member is
 // unreachable, it returns true and leaves the connection error for the command to report.
-func (a *localMemberAccess) isClientCertAccepted(u url.URL) bool {
+func (a *localMemberConnection) isClientCertAccepted(u url.URL) bool {
 	clientCert, err := tls.LoadX509KeyPair(a.certFile, a.keyFile)
 	trusted, readErr := os.ReadFile(a.caCertFile)
 	if err != nil || readErr != nil || u.Scheme != "https" {

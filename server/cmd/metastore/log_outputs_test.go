@@ -65,7 +65,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	c := member.Connect(t, m)
-	ctx := member.Timeout(t, member.StartTimeout)
+	ctx := member.ContextWithTimeout(t, member.StartTimeout)
 	for i := range 300 {
 		if _, err := c.Put(ctx, fmt.Sprint(i), "v"); err != nil {
 			t.Fatalf("put %d: %v", i, err)
@@ -140,7 +140,7 @@ func TestLogReaderExits(t *testing.T) {
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
 	c := member.Connect(t, m)
-	ctx := member.Timeout(t, member.StartTimeout)
+	ctx := member.ContextWithTimeout(t, member.StartTimeout)
 	if _, err := bufio.NewReader(r).ReadString('\n'); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ func TestGoLimitOfEnvironment(t *testing.T) {
 	m.Start()
 	m.WaitServing()
 	if out := m.Output.String(); strings.Count(out, `"msg":"memory limit of the Go heap","bytes":128974848,"source":"GOMEMLIMIT"`) != 1 {
-		t.Errorf("it says:\n%s", member.Tail(out, 40))
+		t.Errorf("it says:\n%s", member.LastLines(out, 40))
 	}
 	m.Terminate()
 }

@@ -16,25 +16,25 @@ import (
 // startProxy starts a subcommand that listens on a free address.
 func startProxy(t *testing.T, members []*member.Member, args ...string) *member.Member {
 	t.Helper()
-	p := member.New(t, args[0], member.Engines()[0])
+	p := member.New(t, args[0], member.StorageEngines()[0])
 	var endpoints []string
 	for _, m := range members {
 		endpoints = append(endpoints, m.ClientAddr)
 	}
-	p.StartArgs(append(args, "--listen-addr="+p.ClientAddr, "--endpoints="+strings.Join(endpoints, ",")))
+	p.StartWithArgs(append(args, "--listen-addr="+p.ClientAddr, "--endpoints="+strings.Join(endpoints, ",")))
 	return p
 }
 
 // Requests and streams pass through both proxies, and keep working when a member fails.
 func TestProxies(t *testing.T) {
 	t.Parallel()
-	members := member.StartCluster(t, member.Engines()[0], 3)
+	members := member.StartCluster(t, member.StorageEngines()[0], 3)
 	for _, args := range [][]string{{"grpc-proxy", "start", "--namespace=ns/"}, {"gateway", "start", "--retry-delay=1s"}} {
 		t.Run(args[0], func(t *testing.T) {
 			p := startProxy(t, members, args...)
 			p.WaitServing()
 			c := member.Connect(t, p)
-			ctx := member.Timeout(t, time.Minute)
+			ctx := member.ContextWithTimeout(t, time.Minute)
 			watch := c.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 			if r := <-watch; !r.Created {
 				t.Fatalf("watch: %v", r)
@@ -78,7 +78,7 @@ func TestProxies(t *testing.T) {
 			p.Terminate()
 		})
 	}
-	r, err := member.Connect(t, members...).Get(member.Timeout(t, time.Minute), "ns/k", clientv3.WithPrefix(), clientv3.WithCountOnly())
+	r, err := member.Connect(t, members...).Get(member.ContextWithTimeout(t, time.Minute), "ns/k", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil || r.Count != 10 {
 		t.Errorf("keys of the namespace: %v, %v", r, err)
 	}

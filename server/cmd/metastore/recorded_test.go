@@ -58,7 +58,7 @@ func TestRecordedSnapshotsRestore(t *testing.T) {
 				t.Fatalf("%s holds what version %s answered of %d revisions", name, want.Version, len(want.Revisions))
 			}
 			file := unpack(t, packed)
-			member.EachEngine(t, func(t *testing.T, engine string) {
+			member.RunForEachEngine(t, func(t *testing.T, engine string) {
 				m := member.New(t, "m0", engine)
 				restore(m, file)
 				m.Start()
@@ -73,7 +73,7 @@ func TestRecordedSnapshotsRestore(t *testing.T) {
 func TestRestoreWithoutWarnings(t *testing.T) {
 	t.Parallel()
 	file := unpack(t, filepath.Join("testdata", "etcd-v3.6.16.db.gz"))
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		_, log, code := command(t, "snapshot", "restore", file, "--storage-engine="+engine, "--data-dir="+filepath.Join(t.TempDir(), "data"))
 		if code != 0 || strings.Contains(log, `"level":"warn"`) {
 			t.Errorf("exit code %d:\n%s", code, log)
@@ -105,7 +105,7 @@ func unpack(t *testing.T, packed string) string {
 
 func (want *recordedEtcd) compare(t *testing.T, c *clientv3.Client) {
 	t.Helper()
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	for _, w := range want.Revisions {
 		g := rangeAll(t, c, w.Revision)
 		if !slices.EqualFunc(g.Kvs, w.KVs, sameKV) || len(w.KVs) == 0 {

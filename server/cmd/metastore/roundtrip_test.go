@@ -44,7 +44,7 @@ type filler struct {
 // and users with roles.
 func fill(t *testing.T, c *clientv3.Client, keys int) dataset {
 	t.Helper()
-	f := &filler{t, member.Timeout(t, 5*time.Minute), c}
+	f := &filler{t, member.ContextWithTimeout(t, 5*time.Minute), c}
 	d := dataset{keys: keys}
 	for i := range 3 {
 		l, err := c.Grant(f.ctx, int64(3600+i))
@@ -139,7 +139,7 @@ func collectResponses(t *testing.T, c *clientv3.Client, d dataset) (a responses)
 		a.keys = append(a.keys, rangeAll(t, c, rev))
 	}
 	a.events = watchEvents(t, c, d.revs[0]+1, d.revs[len(d.revs)-1])
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	for _, rev := range d.hashes {
 		h, err := c.HashKV(ctx, c.Endpoints()[0], rev)
 		if err != nil {
@@ -179,7 +179,7 @@ func wantSame(t *testing.T, c *clientv3.Client, want responses, d dataset) {
 			t.Errorf("hash of revision %d: %x compacted to %d, want %x compacted to %d", rev, g.Hash, g.CompactRevision, w.Hash, w.CompactRevision)
 		}
 	}
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	if list, err := c.Leases(ctx); err != nil || len(list.Leases) != len(d.leases) {
 		t.Errorf("leases %v, want %x: %v", list, d.leases, err)
 	}
@@ -209,7 +209,7 @@ func sameEvent(a, b *clientv3.Event) bool {
 
 func rangeAll(t *testing.T, c *clientv3.Client, rev int64) *clientv3.GetResponse {
 	t.Helper()
-	r, err := c.Get(member.Timeout(t, time.Minute), "\x00", clientv3.WithFromKey(), clientv3.WithRev(rev))
+	r, err := c.Get(member.ContextWithTimeout(t, time.Minute), "\x00", clientv3.WithFromKey(), clientv3.WithRev(rev))
 	if err != nil {
 		t.Fatalf("range at %d: %v", rev, err)
 	}
@@ -249,7 +249,7 @@ func sorted(keys [][]byte) [][]byte {
 
 func usersAndRoles(t *testing.T, c *clientv3.Client) (all []string) {
 	t.Helper()
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	users, err1 := c.UserList(ctx)
 	roles, err2 := c.RoleList(ctx)
 	if err := errors.Join(err1, err2); err != nil {
@@ -279,7 +279,7 @@ func usersAndRoles(t *testing.T, c *clientv3.Client) (all []string) {
 // wantGuest enables authentication and checks that guest can read key but not write it.
 func wantGuest(t *testing.T, c *clientv3.Client, key, value string) {
 	t.Helper()
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	if _, err := c.AuthEnable(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -308,7 +308,7 @@ func TestSoakSnapshotStartsEtcd(t *testing.T) {
 }
 
 func testSnapshotStartsEtcd(t *testing.T, keys int) {
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		m := member.New(t, "m0", engine)
 		m.Flags = []string{"--bcrypt-cost=4"}
 		m.Start()
@@ -326,7 +326,7 @@ func testSnapshotStartsEtcd(t *testing.T, keys int) {
 		now := rangeAll(t, etcd.client3, 0).Header.Revision
 		d.revs, d.hashes = append(d.revs, now), append(d.hashes, now)
 		wantSame(t, etcd.client3, collectResponses(t, c, d), d)
-		ctx := member.Timeout(t, time.Minute)
+		ctx := member.ContextWithTimeout(t, time.Minute)
 		if r, err := etcd.client3.Put(ctx, "new", "v"); err != nil || r.Header.Revision != now+1 {
 			t.Errorf("a put after the restore: %v, %v", r, err)
 		}
@@ -345,20 +345,20 @@ func TestSoakSnapshotOfEtcdRestores(t *testing.T) {
 	file := save(t, etcd.client3)
 	wantStatus(t, file)
 	want := collectResponses(t, etcd.client3, d)
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := restoreCluster(t, engine, file)
 		wantSame(t, member.Connect(t, members[1]), want, d)
 		newest := d.revs[len(d.revs)-1]
 		c := member.Connect(t, members...)
-		if r, err := c.Put(member.Timeout(t, time.Minute), "new", "v"); err != nil || r.Header.Revision != newest+1 {
+		if r, err := c.Put(member.ContextWithTimeout(t, time.Minute), "new", "v"); err != nil || r.Header.Revision != newest+1 {
 			t.Errorf("a put after the restore: %v, %v", r, err)
 		}
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 		members[0].Kill()
 		members[0].Start()
 		members[0].WaitServing()
 		wantSame(t, member.Connect(t, members[0]), want, d)
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 		wantGuest(t, member.Connect(t, members[2]), "key/000001", "first/1")
 	})
 	t.Run("bumped", func(t *testing.T) { wantBumped(t, file, want.keys[len(want.keys)-1].Kvs, d) })
@@ -371,7 +371,7 @@ func wantBumped(t *testing.T, file string, before []*mvccpb.KeyValue, d dataset)
 	newest := d.revs[len(d.revs)-1] + bump
 	d.revs, d.hashes = []int64{newest}, []int64{newest}
 	want := collectResponses(t, etcd.client3, d)
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		m := member.New(t, "m0", engine)
 		restore(m, file, "--bump-revision", fmt.Sprint(bump), "--mark-compacted")
 		m.Start()

@@ -37,7 +37,7 @@ const s3Secret = "secret-key-of-the-tests"
 // startS3 starts a server with one bucket, "backups".
 func startS3(t *testing.T) *s3Server {
 	t.Helper()
-	program := member.Tool(t, "../../../hack/test/s3server", "github.com/versity/versitygw/cmd/versitygw")
+	program := member.HelperBinaryPath(t, "../../../hack/test/s3server", "github.com/versity/versitygw/cmd/versitygw")
 	certs := member.WriteCerts(t, "s3")
 	s := &s3Server{
 		t: t, address: freeport.On("127.0.0.1"), out: &member.Output{}, folder: t.TempDir(), certs: certs, accessKey: "tests",
@@ -52,7 +52,7 @@ func startS3(t *testing.T) *s3Server {
 	t.Cleanup(s.kill)
 	s.connect()
 	member.Eventually(t, 30*time.Second, func() error {
-		return s.client.MakeBucket(member.Timeout(t, 5*time.Second), "backups", minio.MakeBucketOptions{})
+		return s.client.MakeBucket(member.ContextWithTimeout(t, 5*time.Second), "backups", minio.MakeBucketOptions{})
 	})
 	return s
 }
@@ -93,7 +93,7 @@ func (s *s3Server) args(address string) []string {
 // wantEmpty checks that the bucket has neither objects nor incomplete uploads.
 func (s *s3Server) wantEmpty() {
 	s.t.Helper()
-	ctx := member.Timeout(s.t, 10*time.Second)
+	ctx := member.ContextWithTimeout(s.t, 10*time.Second)
 	for o := range s.client.ListObjects(ctx, "backups", minio.ListObjectsOptions{Recursive: true}) {
 		s.t.Errorf("the bucket holds %s: %v", o.Key, o.Err)
 	}

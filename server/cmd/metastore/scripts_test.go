@@ -22,7 +22,7 @@ func TestLogLinesOfEtcd(t *testing.T) {
 	m := member.New(t, "m", config.EngineMemory)
 	m.Start()
 	m.WaitServing()
-	c, ctx := member.Connect(t, m), member.Timeout(t, member.RequestTimeout)
+	c, ctx := member.Connect(t, m), member.ContextWithTimeout(t, member.RequestTimeout)
 	for range 3 {
 		if _, err := c.Put(ctx, "k", "v"); err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ func TestLogLinesOfEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Start()
-	if code := m.ExitCode(member.RequestTimeout); code != exit.DataCorrupt || !strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
+	if code := m.WaitForExitCode(member.RequestTimeout); code != exit.DataCorrupt || !strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
 		t.Errorf("exit code %d, and no line of the level fatal:\n%s", code, m.Output)
 	}
 }

@@ -59,24 +59,24 @@ func newSnapshotRestoreCommand() *cobra.Command {
 	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
 		"the rest of the cluster.")
 	fs.BoolVar(&skipHash, "skip-hash-check", false, "Skip the snapshot's SHA-256 check. Required if the file was copied from an etcd data directory.")
-	fs.Uint64Var(&o.BumpRevision, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
+	fs.Uint64Var(&o.RevisionBumpAmount, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
 	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the latest revision as compacted. Requires --bump-revision.")
 	fs.StringVar(&level, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if markCompacted != (o.BumpRevision > 0) {
+		if markCompacted != (o.RevisionBumpAmount > 0) {
 			return usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
 		if c.Logger, err = logging.NewStderrLogger(level); err != nil {
 			return usageError(err)
 		}
-		serverflags.WarnIfMemoryFallback(c.Logger, fs)
+		serverflags.WarnIfFallingBackToMemoryEngine(c.Logger, fs)
 		if c.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
 			return usageError(err)
 		}
 		if c.DataDir == "" {
 			c.DataDir = c.Name + ".metastore"
 		}
-		o.SnapshotPath, c.UsesOnlyEtcdSettings = args[0], !fs.Changed(serverflags.StorageEngineFlag)
+		o.SnapshotPath, c.UsesOnlyEtcdCompatibleSettings = args[0], !fs.Changed(serverflags.StorageEngineFlag)
 		if skipHash {
 			o.HashCheck = etcdsnap.HashSkipped
 		}

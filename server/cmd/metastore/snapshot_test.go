@@ -120,7 +120,7 @@ func restore(m *member.Member, file string, args ...string) {
 // save writes a store's snapshot to a file.
 func save(t *testing.T, c *clientv3.Client) string {
 	t.Helper()
-	r, err := c.SnapshotWithVersion(member.Timeout(t, 2*time.Minute))
+	r, err := c.SnapshotWithVersion(member.ContextWithTimeout(t, 2*time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 	one.Start()
 	one.WaitServing()
 	c := member.Connect(t, one)
-	if _, err := c.Put(member.Timeout(t, 5*time.Second), "a", "1"); err != nil {
+	if _, err := c.Put(member.ContextWithTimeout(t, 5*time.Second), "a", "1"); err != nil {
 		t.Fatal(err)
 	}
 	file := save(t, c)
@@ -201,8 +201,8 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 	members[0].WaitServing()
 	forgotten := members[2]
 	forgotten.Start()
-	if code := forgotten.ExitCode(20 * time.Second); code != exit.DataLost {
-		t.Fatalf("the member without data ends with %d:\n%s", code, member.Tail(forgotten.Output.String(), 5))
+	if code := forgotten.WaitForExitCode(20 * time.Second); code != exit.DataLost {
+		t.Fatalf("the member without data ends with %d:\n%s", code, member.LastLines(forgotten.Output.String(), 5))
 	}
 	if err := os.RemoveAll(forgotten.Dir); err != nil {
 		t.Fatal(err)
@@ -212,11 +212,11 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 	hashes := map[uint32]bool{}
 	for _, m := range members {
 		m.WaitServing()
-		r, err := member.Connect(t, m).Get(member.Timeout(t, 5*time.Second), "a")
+		r, err := member.Connect(t, m).Get(member.ContextWithTimeout(t, 5*time.Second), "a")
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "1" {
 			t.Fatalf("%s: %v, %v", m.Name, r, err)
 		}
-		h, err := member.Connect(t, m).HashKV(member.Timeout(t, 5*time.Second), m.ClientAddr, r.Header.Revision)
+		h, err := member.Connect(t, m).HashKV(member.ContextWithTimeout(t, 5*time.Second), m.ClientAddr, r.Header.Revision)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +259,7 @@ func TestSnapshotRestoreErrors(t *testing.T) {
 	m.Start()
 	m.WaitServing()
 	c := member.Connect(t, m)
-	if _, err := c.Put(member.Timeout(t, 5*time.Second), "a", "1"); err != nil {
+	if _, err := c.Put(member.ContextWithTimeout(t, 5*time.Second), "a", "1"); err != nil {
 		t.Fatal(err)
 	}
 	good := save(t, c)

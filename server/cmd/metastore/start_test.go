@@ -44,7 +44,7 @@ func TestInvalidSettings(t *testing.T) {
 			t.Parallel()
 			m := member.New(t, "m", config.EngineMemory)
 			runWith(m, c.args...)
-			if code := m.ExitCode(10 * time.Second); code != c.code {
+			if code := m.WaitForExitCode(10 * time.Second); code != c.code {
 				t.Errorf("exit code %d, want %d", code, c.code)
 			}
 			if out := m.Output.String(); !strings.Contains(out, c.says) || !strings.Contains(out, "metastore: ") {
@@ -58,7 +58,7 @@ func TestInvalidSettings(t *testing.T) {
 func runWith(m *member.Member, args ...string) {
 	m.T.Helper()
 	m.InitialCluster, m.Flags = "", nil
-	m.StartArgs(append([]string{"--data-dir=" + m.Dir}, args...))
+	m.StartWithArgs(append([]string{"--data-dir=" + m.Dir}, args...))
 }
 
 func TestRocksDBKnobsAreChecked(t *testing.T) {
@@ -66,7 +66,7 @@ func TestRocksDBKnobsAreChecked(t *testing.T) {
 	if !rocksdb.IsCompiledIn {
 		m := member.New(t, "m", config.EngineRocksDB)
 		m.Start()
-		if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "built without RocksDB") {
+		if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "built without RocksDB") {
 			t.Fatalf("exit code %d:\n%s", code, m.Output)
 		}
 		return
@@ -74,7 +74,7 @@ func TestRocksDBKnobsAreChecked(t *testing.T) {
 	m := member.New(t, "m", config.EngineRocksDB)
 	m.Flags = []string{"--rocksdb-level0-slowdown-writes-trigger=2", "--rocksdb-level0-file-num-compaction-trigger=4"}
 	m.Start()
-	if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "Level0SlowdownWritesTrigger") {
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "Level0SlowdownWritesTrigger") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -93,17 +93,17 @@ func TestConfigFile(t *testing.T) {
 		"listen-client-urls: http://" + m.ClientAddr + "\nadvertise-client-urls: http://" + m.ClientAddr + "\n" +
 		"listen-peer-urls: http://" + m.PeerAddr + "\ninitial-advertise-peer-urls: http://" + m.PeerAddr + "\n" +
 		"initial-cluster: from-file=http://" + m.PeerAddr + "\n")
-	m.StartArgs([]string{"--config-file=" + file})
+	m.StartWithArgs([]string{"--config-file=" + file})
 	m.WaitServing()
-	list, err := member.Connect(t, m).MemberList(member.Timeout(t, 5*time.Second))
+	list, err := member.Connect(t, m).MemberList(member.ContextWithTimeout(t, 5*time.Second))
 	if err != nil || list.Members[0].Name != "from-file" {
 		t.Fatalf("%v, %v", list, err)
 	}
 	m.Terminate()
 
 	write("max-txn-ops: many\n")
-	m.StartArgs([]string{"--config-file=" + file})
-	if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "max-txn-ops: many is not valid") {
+	m.StartWithArgs([]string{"--config-file=" + file})
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "max-txn-ops: many is not valid") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -113,7 +113,7 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("ETCD_STORAGE_ENGINE", "bolt")
 	m := member.New(t, "m", config.EngineMemory)
 	runWith(m)
-	if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "--storage-engine=bolt") {
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "--storage-engine=bolt") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -161,11 +161,11 @@ func TestDataDir(t *testing.T) {
 			m.Terminate()
 			c.harm(t, m)
 			m.Start()
-			if code := m.ExitCode(10 * time.Second); code != c.code {
+			if code := m.WaitForExitCode(10 * time.Second); code != c.code {
 				t.Errorf("exit code %d, want %d", code, c.code)
 			}
 			if !strings.Contains(m.Output.String(), c.says) {
-				t.Errorf("it says:\n%s\nwant: %s", member.Tail(m.Output.String(), 3), c.says)
+				t.Errorf("it says:\n%s\nwant: %s", member.LastLines(m.Output.String(), 3), c.says)
 			}
 		})
 	}
@@ -179,7 +179,7 @@ func TestDataDirInUse(t *testing.T) {
 	again := member.New(t, "m", config.EngineMemory)
 	again.Dir = m.Dir
 	again.Start()
-	if code := again.ExitCode(10 * time.Second); code != exit.DataDirLocked || !strings.Contains(again.Output.String(), "in use by another process") {
+	if code := again.WaitForExitCode(10 * time.Second); code != exit.DataDirLocked || !strings.Contains(again.Output.String(), "in use by another process") {
 		t.Fatalf("exit code %d:\n%s", code, again.Output)
 	}
 }
@@ -196,7 +196,7 @@ func TestEngineOfDataDirStays(t *testing.T) {
 	m.Terminate()
 	m.Engine = config.EngineMemory
 	m.Start()
-	if code := m.ExitCode(10 * time.Second); code != exit.WrongDataDir || !strings.Contains(m.Output.String(), "was written by the rocksdb engine") {
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.WrongDataDir || !strings.Contains(m.Output.String(), "was written by the rocksdb engine") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }

@@ -32,7 +32,7 @@ func TestBackupRestoreLimitsFeatureLevel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := d.Metadata().InitialLevel; got != want {
+		if got := d.Metadata().InitialFeatureLevel; got != want {
 			t.Errorf("with the limit %q, the cluster starts at feature level %d, want %d", value, got, want)
 		}
 		if err := d.Close(); err != nil {

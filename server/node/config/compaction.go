@@ -64,9 +64,9 @@ func (c CompactionPolicy) ForKeyspace(historySeconds int64) CompactionPolicy {
 	return c
 }
 
-// SampleInterval returns how often auto compaction samples the current revision. As in etcd, in "periodic"
+// RevisionSampleInterval returns how often auto compaction samples the current revision. As in etcd, in "periodic"
 // mode this is a tenth of the retention period, and at most six minutes.
-func (c CompactionPolicy) SampleInterval() time.Duration {
+func (c CompactionPolicy) RevisionSampleInterval() time.Duration {
 	if c.RetainedRevisions > 0 {
 		return revisionCompactionInterval
 	}

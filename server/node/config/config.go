@@ -44,9 +44,9 @@ type Config struct {
 	SocketOptions                     transport.SocketOpts
 	SecurityConfig
 
-	// UsesOnlyEtcdSettings is true if no MetaStore-specific setting was used. Such a member may be a drop-in
+	// UsesOnlyEtcdCompatibleSettings is true if no MetaStore-specific setting was used. Such a member may be a drop-in
 	// replacement for etcd, so scripts written for etcd may inspect its data directory.
-	UsesOnlyEtcdSettings bool
+	UsesOnlyEtcdCompatibleSettings bool
 	// InitialCluster has the form "name=url,name=url". It is used only on the first start.
 	InitialCluster         string
 	InitialClusterState    string // InitialClusterState is "new" or "existing".
@@ -208,9 +208,9 @@ func (c *Config) RocksDBMemoryBytes() int64 {
 	return c.RocksDBOptions.BlockCacheBytes + c.RocksDBOptions.WriteBufferBytes*int64(c.RocksDBOptions.MaxWriteBufferNumber)
 }
 
-// EncodedLearnerLimit converts MaxLearners to the encoding that state.MemberChange uses, in which 0 means the
+// MaxLearnersForMemberChange converts MaxLearners to the encoding that state.MemberChange uses, in which 0 means the
 // default limit and -1 means that no learners are allowed.
-func (c *Config) EncodedLearnerLimit() int32 {
+func (c *Config) MaxLearnersForMemberChange() int32 {
 	switch n := c.MaxLearners; n {
 	case state.DefaultMaxLearners:
 		return 0

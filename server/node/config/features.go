@@ -23,7 +23,7 @@ const (
 	leaseCheckpointGate        featuregate.Feature = "LeaseCheckpoint"
 	leaseCheckpointPersistGate featuregate.Feature = "LeaseCheckpointPersist"
 	// This gate has no effect: a transaction always reads its own writes without copying them.
-	txnSharedBufferGate featuregate.Feature = "TxnModeWriteWithSharedBuffer"
+	txnModeWriteWithSharedBufferGate featuregate.Feature = "TxnModeWriteWithSharedBuffer"
 	// This gate has no effect: lease keep-alives never wait for the Raft log.
 	fastLeaseKeepAliveGate featuregate.Feature = "FastLeaseKeepAlive"
 	// This gate has no effect. Lease revocations need no priority, because leases that expire together are
@@ -37,15 +37,15 @@ func newFeatureGates() featuregate.MutableFeatureGate {
 	beta := featuregate.FeatureSpec{Default: true, PreRelease: featuregate.Beta}
 	g := featuregate.New("metastore", nil)
 	err := g.Add(map[featuregate.Feature]featuregate.FeatureSpec{
-		StopGRPCServiceOnDefrag:    alpha,
-		SetMemberLocalAddr:         alpha,
-		InitialCorruptCheck:        alpha,
-		CompactHashCheck:           alpha,
-		leaseCheckpointGate:        alpha,
-		leaseCheckpointPersistGate: alpha,
-		txnSharedBufferGate:        beta,
-		fastLeaseKeepAliveGate:     beta,
-		priorityRequestGate:        alpha,
+		StopGRPCServiceOnDefrag:          alpha,
+		SetMemberLocalAddr:               alpha,
+		InitialCorruptCheck:              alpha,
+		CompactHashCheck:                 alpha,
+		leaseCheckpointGate:              alpha,
+		leaseCheckpointPersistGate:       alpha,
+		txnModeWriteWithSharedBufferGate: beta,
+		fastLeaseKeepAliveGate:           beta,
+		priorityRequestGate:              alpha,
 	})
 	if err != nil {
 		panic(err) // Add fails only if a gate is registered twice.

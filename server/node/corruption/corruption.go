@@ -46,17 +46,17 @@ type hashSource interface {
 }
 
 const (
-	// The timeout for a peer to compute a hash is requestTimeoutFactor times the request timeout, plus
-	// localHashTimeFactor times the duration of this member's own computation. A timeout is needed because a
+	// The timeout for a peer to compute a hash is requestTimeoutMultiplier times the request timeout, plus
+	// localHashDurationMultiplier times the duration of this member's own computation. A timeout is needed because a
 	// peer with a hung disk may never respond.
-	requestTimeoutFactor = 3
-	localHashTimeFactor  = 5
+	requestTimeoutMultiplier    = 3
+	localHashDurationMultiplier = 5
 )
 
 // fetchPeerHashes asks the peers for their hash at a revision. localDuration is how long this member took to
 // compute its own hash.
 func (c *Checker) fetchPeerHashes(ctx context.Context, rev int64, localDuration time.Duration) []driver.PeerHash {
-	ctx, cancel := context.WithTimeout(ctx, c.minPeerTimeout+localHashTimeFactor*localDuration)
+	ctx, cancel := context.WithTimeout(ctx, c.minPeerTimeout+localHashDurationMultiplier*localDuration)
 	defer cancel()
 	return c.hashSource.PeerHashes(ctx, rev)
 }

@@ -28,7 +28,7 @@ func isEngineDir(name string) bool {
 
 // makesDirNonEmpty reports whether a file or subdirectory with this name makes a directory count as
 // non-empty. The lock file, a temporary MARKER file and files such as lost+found do not.
-func entryImpliesDirInUse(name string) bool {
+func makesDirNonEmpty(name string) bool {
 	return name != lockFileName && name != tempMarkerFileName && !isIgnoredFile(name)
 }
 
@@ -51,12 +51,12 @@ func (d *Dir) rejectUnrecognizedData() error {
 	return nil
 }
 
-// RequireUsedByMember returns an error unless a member has used this directory.
-func (d *Dir) RequireUsedByMember() error {
+// RequireMemberMetadata returns an error unless a member has used this directory.
+func (d *Dir) RequireMemberMetadata() error {
 	if d.HasMetadata() {
 		return nil
 	}
-	if names, err := d.fs.List(d.path); err == nil && slices.ContainsFunc(names, entryImpliesDirInUse) {
+	if names, err := d.fs.List(d.path); err == nil && slices.ContainsFunc(names, makesDirNonEmpty) {
 		return exit.Errorf(exit.WrongDataDir, "%s is not a MetaStore data directory: the file %s is missing", d.path, markerFileName)
 	}
 	return exit.Errorf(exit.DataLost, "the data directory %s is empty; there is nothing to check", d.path)
@@ -92,7 +92,7 @@ func RequireEmpty(f disk.FS, dir string) error {
 	if err := d.readMetadata(); err == nil && d.metadata != nil && d.metadata.RestoreInProgress {
 		return nil
 	}
-	if i := slices.IndexFunc(names, entryImpliesDirInUse); i >= 0 {
+	if i := slices.IndexFunc(names, makesDirNonEmpty); i >= 0 {
 		return exit.Errorf(exit.WrongDataDir, "the data directory %s is not empty: it contains %q; restore the snapshot into a new directory", dir, names[i])
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 // rejectEtcdDir returns an error if dir has etcd's database file, member/snap/db, but no MetaStore data. The
 // error explains how to start a member with the intended data.
 func rejectEtcdDir(f disk.FS, dir string) error {
-	if names, err := f.List(path.Join(dir, etcdSnapDir)); err != nil || !slices.Contains(names, placeholderFileName) {
+	if names, err := f.List(path.Join(dir, etcdSnapDir)); err != nil || !slices.Contains(names, etcdDBFileName) {
 		return nil // This is not an etcd data directory. Open reports any other problem.
 	}
 	if names, err := f.List(dir); err != nil || slices.Contains(names, markerFileName) || slices.ContainsFunc(names, isDataEntry) {
@@ -22,11 +22,11 @@ func rejectEtcdDir(f disk.FS, dir string) error {
 	}
 	d := &Dir{fs: f, path: dir}
 	if p, err := d.readEtcdDBPlaceholder(); err == nil && p != nil {
-		return exit.Errorf(exit.WrongDataDir, "%s contains only the member/ subdirectory of a data directory, but %s. %s", dir, dataLocationHint, d.adviceForCopiedPlaceholder(p))
+		return exit.Errorf(exit.WrongDataDir, "%s contains only the member/ subdirectory of a data directory, but %s. %s", dir, dataLocationHint, d.adviceForCopiedEtcdDBFile(p))
 	}
 	return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to etcd; to start with its data, shut etcd down gracefully "+
 		"and create a new data directory: metastore snapshot restore %s --skip-hash-check --data-dir=NEW",
-		dir, path.Join(dir, etcdSnapDir, placeholderFileName))
+		dir, path.Join(dir, etcdSnapDir, etcdDBFileName))
 }
 
 // DefaultPath returns NAME.metastore, the data directory to use if --data-dir is not set.
@@ -39,12 +39,12 @@ func DefaultPath(f disk.FS, name string) (string, error) {
 		return dir, nil
 	}
 	names, err := f.List(etcdDir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(names, entryImpliesDirInUse) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(names, makesDirNonEmpty) {
 		return dir, nil
 	}
 	advice := fmt.Sprintf("to migrate its data, shut etcd down gracefully and run, with this member's flags: metastore snapshot "+
 		"restore %s --skip-hash-check --data-dir=%s",
-		shellQuotePath(etcdDir, etcdSnapDir, placeholderFileName), shellQuotePath(dir))
+		shellQuotePath(etcdDir, etcdSnapDir, etcdDBFileName), shellQuotePath(dir))
 	if slices.Contains(names, markerFileName) {
 		advice = "it contains MetaStore data; to use that data, set --data-dir=" + shellQuotePath(etcdDir)
 	}

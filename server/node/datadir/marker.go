@@ -39,12 +39,12 @@ type MemberMetadata struct {
 	// detect that the revision history may have been rewritten. Earlier releases drop this field when they
 	// rewrite the file.
 	ClusterStartUnixMillis int64 `json:"since_millis,omitempty"`
-	// InitialLevel is the highest feature level to which the cluster is raised automatically; higher levels
+	// InitialFeatureLevel is the highest feature level to which the cluster is raised automatically; higher levels
 	// need an explicit upgrade. It is the newest level that all initial members supported when the cluster
 	// was bootstrapped or restored. A joining member copies it from its peers.
 	//
 	// Zero means the lowest level. Earlier releases neither write nor preserve this field.
-	InitialLevel state.FeatureLevel `json:"initial_level,omitempty"`
+	InitialFeatureLevel state.FeatureLevel `json:"initial_level,omitempty"`
 	// IsInitialized is true once the initial state has been written. If the first start is interrupted before that,
 	// the directory holds no data and is bootstrapped again.
 	IsInitialized bool `json:"ready"`
@@ -58,18 +58,18 @@ type MemberMetadata struct {
 	// groups. After a crash at that point, some groups may still list the other members, so the next start
 	// must finish the operation.
 	ForceNewClusterPending bool `json:"forcing,omitempty"`
-	// BootstrappedAlone is true if this member bootstrapped a single-member cluster in this directory.
-	BootstrappedAlone bool `json:"alone,omitempty"`
+	// BootstrappedAsSingleMember is true if this member bootstrapped a single-member cluster in this directory.
+	BootstrappedAsSingleMember bool `json:"alone,omitempty"`
 	// UnknownPeerID records that this member has lost its data and bootstrapped a single-member cluster a
 	// second time. It is the hexadecimal ID of the peer that revealed this, by contacting the member without
 	// being in its member list. While it is set, the member starts only if a new cluster is forced.
 	UnknownPeerID string `json:"stranger_id,omitempty"`
-	// NoVoteThroughTerm is the highest Raft term in which this member must not vote. It is the highest term
+	// LastNonVotingTerm is the highest Raft term in which this member must not vote. It is the highest term
 	// that the peers reported on this member's first start: if the member ran before and lost its data, it
 	// may already have voted in those terms. See node/admission.go.
-	NoVoteThroughTerm uint64 `json:"no_vote_term,omitempty"`
+	LastNonVotingTerm uint64 `json:"no_vote_term,omitempty"`
 	// EtcdDBPlaceholderID is the random ID in member/snap/db, a small file that stands in for etcd's database
-	// so that scripts written for etcd keep working. It is noPlaceholderID if there is no such file. Earlier
+	// so that scripts written for etcd keep working. It is noEtcdDBPlaceholderID if there is no such file. Earlier
 	// releases drop this field when they rewrite the MARKER file.
 	EtcdDBPlaceholderID string `json:"placeholder,omitempty"`
 }
@@ -81,9 +81,9 @@ func (m MemberMetadata) ParseClusterAndMemberID() (cluster, member uint64, err e
 	return cluster, member, errors.Join(err1, err2)
 }
 
-// Incarnation returns a number that is unique to this start of the member. It combines RandomEpoch and
+// IncarnationID returns a number that is unique to this start of the member. It combines RandomEpoch and
 // StartCount.
-func (m MemberMetadata) Incarnation() uint64 { return uint64(m.RandomEpoch)<<32 + m.StartCount }
+func (m MemberMetadata) IncarnationID() uint64 { return uint64(m.RandomEpoch)<<32 + m.StartCount }
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 

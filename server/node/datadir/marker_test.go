@@ -95,15 +95,15 @@ func FuzzMarkerDamage(f *testing.F) {
 	})
 }
 
-// The MARKER file preserves InitialLevel. A file written by an earlier release does not have that field.
+// The MARKER file preserves InitialFeatureLevel. A file written by an earlier release does not have that field.
 func TestMarkerInitialLevel(t *testing.T) {
 	for text, want := range map[string]state.FeatureLevel{
 		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"initial_level":9,"ready":true}`: 9,
 		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"ready":true}`:                   0,
 	} {
 		d := fuzzDataDir(t, withSum([]byte(text)))
-		if err := d.readMetadata(); err != nil || d.Metadata().InitialLevel != want {
-			t.Errorf("%s: initial level %d, %v", text, d.Metadata().InitialLevel, err)
+		if err := d.readMetadata(); err != nil || d.Metadata().InitialFeatureLevel != want {
+			t.Errorf("%s: initial level %d, %v", text, d.Metadata().InitialFeatureLevel, err)
 		}
 	}
 }

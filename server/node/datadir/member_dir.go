@@ -31,25 +31,25 @@ func (d *Dir) checkEtcdMemberDir() error {
 	p, err := d.readEtcdDBPlaceholder()
 	var problem string
 	switch {
-	case errors.Is(err, errNotPlaceholder):
+	case errors.Is(err, errNotEtcdDBPlaceholder):
 		problem = fmt.Sprintf("holds an etcd database, but %s. To serve that database, run metastore snapshot restore %s "+
 			"--skip-hash-check --data-dir=NEW with this member's flags, and then: %s",
-			dataLocationHint, shellQuotePath(d.path, etcdSnapDir, placeholderFileName), d.replaceDataShellCommand())
+			dataLocationHint, shellQuotePath(d.path, etcdSnapDir, etcdDBFileName), d.shellCommandToReplaceData())
 	case err != nil:
 		return fmt.Errorf("check the data directory: %w", err)
-	case p == nil && (m.EtcdDBPlaceholderID == "" || m.EtcdDBPlaceholderID == noPlaceholderID), p != nil && p.matchesMetadata(m):
+	case p == nil && (m.EtcdDBPlaceholderID == "" || m.EtcdDBPlaceholderID == noEtcdDBPlaceholderID), p != nil && p.matchesMetadata(m):
 		return nil
 	case p == nil:
-		problem = fmt.Sprintf("was removed, but %s. To wipe this member, run: %s", dataLocationHint, d.moveDataAsideShellCommand(etcdMemberDir, tmpDirName))
+		problem = fmt.Sprintf("was removed, but %s. To wipe this member, run: %s", dataLocationHint, d.shellCommandToMoveDataAside(etcdMemberDir, tmpDirName))
 	default:
-		problem = fmt.Sprintf("is from another data directory or an earlier start, but %s. %s", dataLocationHint, d.adviceForCopiedPlaceholder(p))
+		problem = fmt.Sprintf("is from another data directory or an earlier start, but %s. %s", dataLocationHint, d.adviceForCopiedEtcdDBFile(p))
 	}
-	return exit.Errorf(exit.WrongDataDir, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, etcdMemberDir), problem, d.keepDataShellCommand())
+	return exit.Errorf(exit.WrongDataDir, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, etcdMemberDir), problem, d.shellCommandToKeepData())
 }
 
-// adviceForCopiedPlaceholder returns the advice for a user who has copied member/snap/db from another data
+// adviceForCopiedEtcdDBFile returns the advice for a user who has copied member/snap/db from another data
 // directory. That file is only a placeholder, so the advice explains how to move the actual data.
-func (d *Dir) adviceForCopiedPlaceholder(p *etcdDBPlaceholder) string {
+func (d *Dir) adviceForCopiedEtcdDBFile(p *etcdDBPlaceholder) string {
 	for _, dir := range []string{p.DataDir, d.replacedDataPath(p.ID)} {
 		origin := &Dir{fs: d.fs, path: dir}
 		if p.DataDir == "" || origin.readMetadata() != nil || origin.Metadata().EtcdDBPlaceholderID != p.ID {
@@ -57,37 +57,37 @@ func (d *Dir) adviceForCopiedPlaceholder(p *etcdDBPlaceholder) string {
 		}
 		command := fmt.Sprintf("mv %s %s", origin.quotedDataPaths(), shellQuotePath(d.path))
 		if d.HasMetadata() {
-			command = d.moveDataAsideShellCommand() + " && " + command
+			command = d.shellCommandToMoveDataAside() + " && " + command
 		}
 		return fmt.Sprintf("Its data is still in %s. To serve that data, run: %s", dir, command)
 	}
-	return "To serve a snapshot, run metastore snapshot restore with --data-dir=NEW, and then: " + d.replaceDataShellCommand()
+	return "To serve a snapshot, run metastore snapshot restore with --data-dir=NEW, and then: " + d.shellCommandToReplaceData()
 }
 
-// replaceDataShellCommand returns a shell command, for use in error messages, that moves this directory's
+// shellCommandToReplaceData returns a shell command, for use in error messages, that moves this directory's
 // data aside and moves in the contents of a restored data directory. The command refers to the restored
 // directory as NEW.
-func (d *Dir) replaceDataShellCommand() string {
-	return fmt.Sprintf("%s && mv NEW/* %s", d.moveDataAsideShellCommand(etcdMemberDir), shellQuotePath(d.path))
+func (d *Dir) shellCommandToReplaceData() string {
+	return fmt.Sprintf("%s && mv NEW/* %s", d.shellCommandToMoveDataAside(etcdMemberDir), shellQuotePath(d.path))
 }
 
-// moveDataAsideShellCommand returns a shell command that moves the member's data, and the entries named in
+// shellCommandToMoveDataAside returns a shell command that moves the member's data, and the entries named in
 // extra, to a new subdirectory. The command does not move the data directory itself, which may be a mount
 // point and may contain the user's files.
-func (d *Dir) moveDataAsideShellCommand(extra ...string) string {
+func (d *Dir) shellCommandToMoveDataAside(extra ...string) string {
 	aside := shellQuotePath(d.replacedDataPath(d.Metadata().EtcdDBPlaceholderID))
 	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", shellQuotePath(d.path, replacedDataDirName), aside, d.quotedDataPaths(extra...), aside)
 }
 
-// keepDataShellCommand returns a shell command, for use in error messages, that lets the member start with
+// shellCommandToKeepData returns a shell command, for use in error messages, that lets the member start with
 // its existing data. The command recreates member/snap/db with the ID that the MARKER file expects.
-func (d *Dir) keepDataShellCommand() string {
+func (d *Dir) shellCommandToKeepData() string {
 	var steps []string
 	if _, err := d.fs.List(path.Join(d.path, etcdMemberDir)); err == nil {
 		steps = append(steps, fmt.Sprintf(`mv %s "$(mktemp -d %s)"`, shellQuotePath(d.path, etcdMemberDir), shellQuotePath(d.path, "member.XXXXXX")))
 	}
-	if id := d.Metadata().EtcdDBPlaceholderID; id != "" && id != noPlaceholderID {
-		steps = append(steps, "mkdir -p "+shellQuotePath(d.path, etcdSnapDir), fmt.Sprintf(`echo '{"id":%q}' > %s`, id, shellQuotePath(d.path, etcdSnapDir, placeholderFileName)))
+	if id := d.Metadata().EtcdDBPlaceholderID; id != "" && id != noEtcdDBPlaceholderID {
+		steps = append(steps, "mkdir -p "+shellQuotePath(d.path, etcdSnapDir), fmt.Sprintf(`echo '{"id":%q}' > %s`, id, shellQuotePath(d.path, etcdSnapDir, etcdDBFileName)))
 	}
 	return strings.Join(steps, " && ")
 }
@@ -102,7 +102,7 @@ func (d *Dir) replacedDataPath(id string) string {
 	if abs, err := filepath.Abs(dir); err == nil {
 		dir = abs
 	}
-	return path.Join(dir, replacedDataDirName, fmt.Sprintf("%.8s", cmp.Or(id, noPlaceholderID)))
+	return path.Join(dir, replacedDataDirName, fmt.Sprintf("%.8s", cmp.Or(id, noEtcdDBPlaceholderID)))
 }
 
 // quotedDataPaths returns the shell-quoted paths of the MARKER file, the WAL and the storage engine

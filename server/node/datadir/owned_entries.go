@@ -27,27 +27,27 @@ func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error)
 
 // pathsCreatedByMember returns the paths at or below name that a member created, and reports whether the
 // member created name and everything in it.
-func (d *Dir) pathsCreatedByMember(name string) (paths []string, all bool) {
+func (d *Dir) pathsCreatedByMember(name string) (paths []string, createdAll bool) {
 	switch name {
-	case lockFileName, markerFileName, tempMarkerFileName, etcdSnapDir + "/" + placeholderFileName + ".new", AutoTLSDirName + "/client", AutoTLSDirName + "/peer":
-		all = true
-	case path.Join(etcdSnapDir, placeholderFileName):
+	case lockFileName, markerFileName, tempMarkerFileName, etcdSnapDir + "/" + etcdDBFileName + ".new", AutoTLSDirName + "/client", AutoTLSDirName + "/peer":
+		createdAll = true
+	case path.Join(etcdSnapDir, etcdDBFileName):
 		_, err := d.readEtcdDBPlaceholder()
-		all = err == nil
+		createdAll = err == nil
 	case tmpDirName, etcdMemberDir, etcdSnapDir, AutoTLSDirName:
 		children, err := d.fs.List(path.Join(d.path, name))
-		all = err == nil
+		createdAll = err == nil
 		for _, child := range children {
 			inside, ok := d.pathsCreatedByMember(path.Join(name, child))
-			paths, all = append(paths, inside...), all && ok
+			paths, createdAll = append(paths, inside...), createdAll && ok
 		}
 	default:
-		all = isDataEntry(name) || path.Dir(name) == tmpDirName && tmpFileNamePattern.MatchString(path.Base(name))
+		createdAll = isDataEntry(name) || path.Dir(name) == tmpDirName && tmpFileNamePattern.MatchString(path.Base(name))
 	}
-	if all {
+	if createdAll {
 		paths = append(paths, name)
 	}
-	return paths, all
+	return paths, createdAll
 }
 
 // IsEmptyOrDataDir reports whether a directory is empty or is a member's data directory, even a corrupt or
@@ -59,5 +59,5 @@ func IsEmptyOrDataDir(owned, foreign []string) bool {
 		return true
 	}
 	// Many unrelated directories have a log/ subdirectory, so it alone does not identify a data directory.
-	return !slices.ContainsFunc(foreign, entryImpliesDirInUse) && (!has(walDirName) || has(lockFileName))
+	return !slices.ContainsFunc(foreign, makesDirNonEmpty) && (!has(walDirName) || has(lockFileName))
 }

@@ -28,16 +28,16 @@ import (
 //
 // Earlier releases write only the first line, and do not modify an existing file.
 const (
-	etcdMemberDir       = "member"
-	etcdSnapDir         = etcdMemberDir + "/snap"
-	placeholderFileName = "db"
-	placeholderText     = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
+	etcdMemberDir         = "member"
+	etcdSnapDir           = etcdMemberDir + "/snap"
+	etcdDBFileName        = "db"
+	etcdDBPlaceholderText = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
 
-	maxPlaceholderBytes = 16 << 10
+	maxEtcdDBPlaceholderBytes = 16 << 10
 
-	// noPlaceholderID is stored in MemberMetadata.EtcdDBPlaceholderID to record that the member has not
+	// noEtcdDBPlaceholderID is stored in MemberMetadata.EtcdDBPlaceholderID to record that the member has not
 	// created the file member/snap/db.
-	noPlaceholderID = "none"
+	noEtcdDBPlaceholderID = "none"
 )
 
 type etcdDBPlaceholder struct {
@@ -53,9 +53,9 @@ type etcdDBPlaceholder struct {
 	DataDir string `json:"data_dir,omitempty"`
 }
 
-// errNotPlaceholder means that member/snap/db is not MetaStore's placeholder but some other file, such as a
+// errNotEtcdDBPlaceholder means that member/snap/db is not MetaStore's placeholder but some other file, such as a
 // real etcd database.
-var errNotPlaceholder = errors.New("the file is not MetaStore's placeholder for the etcd database")
+var errNotEtcdDBPlaceholder = errors.New("the file is not MetaStore's placeholder for the etcd database")
 
 // matchesMetadata reports whether this member/snap/db file is the one that the member last wrote, by
 // comparing its ID with the ID recorded in m.
@@ -69,7 +69,7 @@ func (p *etcdDBPlaceholder) matchesMetadata(m MemberMetadata) bool {
 // readEtcdDBPlaceholder reads the placeholder file at member/snap/db. It returns nil if the file does not
 // exist.
 func (d *Dir) readEtcdDBPlaceholder() (*etcdDBPlaceholder, error) {
-	f, err := d.fs.Open(path.Join(d.path, etcdSnapDir, placeholderFileName))
+	f, err := d.fs.Open(path.Join(d.path, etcdSnapDir, etcdDBFileName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -77,34 +77,34 @@ func (d *Dir) readEtcdDBPlaceholder() (*etcdDBPlaceholder, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // The file is only read, so a close error does not matter.
-	content, err := io.ReadAll(io.NewSectionReader(f, 0, maxPlaceholderBytes))
+	content, err := io.ReadAll(io.NewSectionReader(f, 0, maxEtcdDBPlaceholderBytes))
 	if err != nil {
 		return nil, err
 	}
 	p := &etcdDBPlaceholder{}
-	if string(content) == placeholderText {
+	if string(content) == etcdDBPlaceholderText {
 		return p, nil
 	}
-	if json.Unmarshal(bytes.TrimPrefix(content, []byte(placeholderText)), p) != nil || p.ID == "" {
-		return nil, errNotPlaceholder
+	if json.Unmarshal(bytes.TrimPrefix(content, []byte(etcdDBPlaceholderText)), p) != nil || p.ID == "" {
+		return nil, errNotEtcdDBPlaceholder
 	}
 	return p, nil
 }
 
-// RenewEtcdDBPlaceholder writes a new random ID to the placeholder file at member/snap/db and records the ID
+// RotateEtcdDBPlaceholderID writes a new random ID to the placeholder file at member/snap/db and records the ID
 // in m, which the caller must then write to the MARKER file. If the placeholder does not exist, it is created
 // only if create is true.
-func (d *Dir) RenewEtcdDBPlaceholder(m *MemberMetadata, create bool) error {
+func (d *Dir) RotateEtcdDBPlaceholderID(m *MemberMetadata, create bool) error {
 	old, err := d.readEtcdDBPlaceholder()
 	if err == nil && old != nil && !old.matchesMetadata(*m) {
 		err = errors.New("the file was replaced while the member was starting")
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", path.Join(d.path, etcdSnapDir, placeholderFileName), err)
+		return fmt.Errorf("%s: %w", path.Join(d.path, etcdSnapDir, etcdDBFileName), err)
 	}
 	if old == nil && !create {
 		if m.EtcdDBPlaceholderID == "" {
-			m.EtcdDBPlaceholderID = noPlaceholderID
+			m.EtcdDBPlaceholderID = noEtcdDBPlaceholderID
 		}
 		return nil
 	}
@@ -128,7 +128,7 @@ func (d *Dir) writeEtcdDBPlaceholder(p etcdDBPlaceholder) error {
 	if err := d.fs.MkdirAll(dir); err != nil {
 		return err
 	}
-	if err := disk.WriteFileAtomic(d.fs, dir, placeholderFileName, fmt.Appendf(nil, "%s%s\n", placeholderText, line)); err != nil {
+	if err := disk.WriteFileAtomic(d.fs, dir, etcdDBFileName, fmt.Appendf(nil, "%s%s\n", etcdDBPlaceholderText, line)); err != nil {
 		return err
 	}
 	return errors.Join(d.fs.SyncDir(path.Join(d.path, etcdMemberDir)), d.Sync())
@@ -138,11 +138,11 @@ func (d *Dir) writeEtcdDBPlaceholder(p etcdDBPlaceholder) error {
 // if they are then empty.
 func (d *Dir) removeEtcdDBPlaceholder() error {
 	p, err := d.readEtcdDBPlaceholder()
-	if errors.Is(err, errNotPlaceholder) {
+	if errors.Is(err, errNotEtcdDBPlaceholder) {
 		return nil
 	}
 	if err == nil && p != nil {
-		err = d.fs.Remove(path.Join(d.path, etcdSnapDir, placeholderFileName))
+		err = d.fs.Remove(path.Join(d.path, etcdSnapDir, etcdDBFileName))
 	}
 	for _, dir := range []string{etcdSnapDir, etcdMemberDir} {
 		dir = path.Join(d.path, dir)

@@ -26,7 +26,7 @@ func discoverInitialCluster(ctx context.Context, c *config.Config) error {
 	case c.Discovery.SRVDomain != "":
 		initialCluster, err = discoverFromDNSSRV(c)
 	case len(c.Discovery.ClientConfig.Endpoints) > 0 && c.InitialClusterState == "new":
-		initialCluster, err = discoverFromRegistry(ctx, c)
+		initialCluster, err = discoverFromEtcdCluster(ctx, c)
 	default:
 		return nil
 	}
@@ -67,11 +67,11 @@ func discoverFromDNSSRV(c *config.Config) (string, error) {
 	return list, nil
 }
 
-// discoverFromRegistry registers this member in the discovery cluster and waits for the other members to register.
-func discoverFromRegistry(ctx context.Context, c *config.Config) (string, error) {
+// discoverFromEtcdCluster registers this member in the discovery cluster and waits for the other members to register.
+func discoverFromEtcdCluster(ctx context.Context, c *config.Config) (string, error) {
 	self := types.URLsMap{c.Name: types.URLs(c.AdvertisePeerURLs)}
 	id := computeMemberID(self[c.Name].StringSlice(), c.ClusterToken())
-	r, err := newRegistryClient(c.Discovery, strconv.FormatUint(id, 16), c.Logger)
+	r, err := newDiscoveryClient(c.Discovery, strconv.FormatUint(id, 16), c.Logger)
 	if err != nil {
 		return "", fmt.Errorf("discovery: %w", err)
 	}

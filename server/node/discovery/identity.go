@@ -23,7 +23,7 @@ type MemberIdentity struct {
 	FeatureLevel state.FeatureLevel
 	// InitialFeatureLevel is the highest feature level to which the cluster is raised automatically; see
 	// datadir.MemberMetadata.
-	InitialLevel state.FeatureLevel
+	InitialFeatureLevel state.FeatureLevel
 	// ClusterStartUnixMillis is the start time of the cluster that this member joins; see
 	// datadir.MemberMetadata.
 	ClusterStartUnixMillis int64
@@ -90,9 +90,9 @@ func initialPeerURLs(ctx context.Context, c *config.Config) (initial map[string]
 	return initial, others, nil
 }
 
-// NewClusterIdentity returns this member's identity in a new cluster that is being restored from a snapshot.
+// IdentityForRestoredCluster returns this member's identity in a new cluster that is being restored from a snapshot.
 // Unlike DetermineIdentity, it fills in the names of the initial members.
-func NewClusterIdentity(ctx context.Context, c *config.Config) (MemberIdentity, error) {
+func IdentityForRestoredCluster(ctx context.Context, c *config.Config) (MemberIdentity, error) {
 	initial, _, err := initialPeerURLs(ctx, c)
 	if err != nil {
 		return MemberIdentity{}, err
@@ -101,7 +101,7 @@ func NewClusterIdentity(ctx context.Context, c *config.Config) (MemberIdentity, 
 }
 
 func identityFromInitialCluster(c *config.Config, initial map[string][]string) MemberIdentity {
-	id := MemberIdentity{InitialLevel: state.MaxSupportedFeatureLevel}
+	id := MemberIdentity{InitialFeatureLevel: state.MaxSupportedFeatureLevel}
 	var ids []uint64
 	for name, urls := range initial {
 		m := state.Member{ID: computeMemberID(urls, c.ClusterToken()), PeerURLs: urls, Name: name}

@@ -120,7 +120,7 @@ func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, e
 		}
 		return MemberIdentity{
 			ClusterID: cluster, MemberID: member, ClusterStartUnixMillis: info.ClusterStartUnixMillis,
-			FeatureLevel: info.FeatureLevel, InitialLevel: min(info.InitialFeatureLevel, state.MaxSupportedFeatureLevel),
+			FeatureLevel: info.FeatureLevel, InitialFeatureLevel: min(info.InitialFeatureLevel, state.MaxSupportedFeatureLevel),
 		}, nil
 	}
 	return MemberIdentity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))

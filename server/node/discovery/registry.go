@@ -27,19 +27,19 @@ var (
 )
 
 const (
-	registryPrefix = "/_etcd/registry"
-	// registryInitialBackoff is the delay after the first failure. It doubles with each further failure, up
-	// to registryMaxBackoff.
-	registryInitialBackoff = time.Second
-	registryMaxBackoff     = 16 * time.Second
+	discoveryKeyPrefix = "/_etcd/registry"
+	// discoveryInitialBackoff is the delay after the first failure. It doubles with each further failure, up
+	// to discoveryMaxBackoff.
+	discoveryInitialBackoff = time.Second
+	discoveryMaxBackoff     = 16 * time.Second
 )
 
-// registryClient is a client of the discovery cluster, in which the initial members of a new cluster find each
+// discoveryClient is a client of the discovery cluster, in which the initial members of a new cluster find each
 // other. It uses the same keys as etcd:
 //
 //	/_etcd/registry/TOKEN/_config/size      the expected number of members
 //	/_etcd/registry/TOKEN/members/ID        name=URL,name=URL of one member
-type registryClient struct {
+type discoveryClient struct {
 	client         *clientv3.Client
 	keyPrefix      string
 	localMemberKey string // localMemberKey is the key under which this member registers itself.
@@ -47,7 +47,7 @@ type registryClient struct {
 	log            *slog.Logger
 }
 
-func newRegistryClient(d config.DiscoveryConfig, id string, l *slog.Logger) (*registryClient, error) {
+func newDiscoveryClient(d config.DiscoveryConfig, id string, l *slog.Logger) (*discoveryClient, error) {
 	cfg, err := clientv3.NewClientConfig(&d.ClientConfig, zap.NewNop())
 	if err != nil {
 		return nil, err
@@ -56,11 +56,11 @@ func newRegistryClient(d config.DiscoveryConfig, id string, l *slog.Logger) (*re
 	if err != nil {
 		return nil, err
 	}
-	prefix := path.Join(registryPrefix, d.Token)
-	return &registryClient{client: c, keyPrefix: prefix, localMemberKey: path.Join(prefix, "members", id), requestTimeout: d.ClientConfig.RequestTimeout, log: l}, nil
+	prefix := path.Join(discoveryKeyPrefix, d.Token)
+	return &discoveryClient{client: c, keyPrefix: prefix, localMemberKey: path.Join(prefix, "members", id), requestTimeout: d.ClientConfig.RequestTimeout, log: l}, nil
 }
 
-func (r *registryClient) close() {
+func (r *discoveryClient) close() {
 	if err := r.client.Close(); err != nil {
 		r.log.Debug("failed to close the connection to the discovery cluster", "error", err)
 	}
@@ -68,7 +68,7 @@ func (r *registryClient) close() {
 
 // registerAndWaitForMembers registers this member, waits until all members have registered, and returns the
 // member list.
-func (r *registryClient) registerAndWaitForMembers(ctx context.Context, self string) (string, error) {
+func (r *discoveryClient) registerAndWaitForMembers(ctx context.Context, self string) (string, error) {
 	if _, err := r.readState(ctx); err != nil { // If the cluster is already full, fail without registering.
 		return "", err
 	}
@@ -92,9 +92,9 @@ func (r *registryClient) registerAndWaitForMembers(ctx context.Context, self str
 	return strings.Join(view.registeredMembers[:view.expectedClusterSize], ","), nil
 }
 
-// registryState is what the discovery cluster stores for this cluster's token at one revision.
+// discoveryState is what the discovery cluster stores for this cluster's token at one revision.
 // registeredMembers is in registration order.
-type registryState struct {
+type discoveryState struct {
 	registeredMembers   []string
 	expectedClusterSize int
 	rev                 int64
@@ -102,7 +102,7 @@ type registryState struct {
 
 // readState reads the expected cluster size and the registered members from the discovery cluster. It returns
 // errFullCluster if other members have already taken all places.
-func (r *registryClient) readState(ctx context.Context) (view registryState, err error) {
+func (r *discoveryClient) readState(ctx context.Context) (view discoveryState, err error) {
 	err = r.retryRequest(ctx, func(ctx context.Context) error {
 		if view.expectedClusterSize, err = r.expectedClusterSize(ctx); err != nil {
 			return err
@@ -129,7 +129,7 @@ func (r *registryClient) readState(ctx context.Context) (view registryState, err
 	return view, err
 }
 
-func (r *registryClient) expectedClusterSize(ctx context.Context) (int, error) {
+func (r *discoveryClient) expectedClusterSize(ctx context.Context) (int, error) {
 	resp, err := r.client.Get(ctx, path.Join(r.keyPrefix, "_config/size"))
 	if err != nil {
 		return 0, err
@@ -146,7 +146,7 @@ func (r *registryClient) expectedClusterSize(ctx context.Context) (int, error) {
 
 // waitForChange blocks until the list of registered members has changed after rev. It also returns if rev was
 // compacted, because the list may then have changed.
-func (r *registryClient) waitForChange(ctx context.Context, rev int64) error {
+func (r *discoveryClient) waitForChange(ctx context.Context, rev int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for resp := range r.client.Watch(ctx, path.Join(r.keyPrefix, "members"), clientv3.WithPrefix(), clientv3.WithRev(rev+1)) {
@@ -164,8 +164,8 @@ func (r *registryClient) waitForChange(ctx context.Context, rev int64) error {
 }
 
 // retryRequest repeats a request until it succeeds or fails permanently.
-func (r *registryClient) retryRequest(ctx context.Context, request func(context.Context) error) error {
-	for wait := registryInitialBackoff; ; wait = min(2*wait, registryMaxBackoff) {
+func (r *discoveryClient) retryRequest(ctx context.Context, request func(context.Context) error) error {
+	for wait := discoveryInitialBackoff; ; wait = min(2*wait, discoveryMaxBackoff) {
 		attempt, cancel := context.WithTimeout(ctx, r.requestTimeout)
 		err := request(attempt)
 		cancel()

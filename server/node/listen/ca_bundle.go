@@ -84,9 +84,9 @@ func (a *caBundle) isTrustedClientCert(certs []*x509.Certificate) bool {
 	return err == nil && (a.verifyAllowedNames == nil || a.verifyAllowedNames(nil, chains) == nil)
 }
 
-// mergeInto returns a copy of pool with the bundle's current CAs added. If the bundle is nil, it returns pool
+// appendToCertPool returns a copy of pool with the bundle's current CAs added. If the bundle is nil, it returns pool
 // itself.
-func (a *caBundle) mergeInto(pool *x509.CertPool) *x509.CertPool {
+func (a *caBundle) appendToCertPool(pool *x509.CertPool) *x509.CertPool {
 	if a == nil {
 		return pool
 	}
@@ -135,7 +135,7 @@ func newServerTLSConfig(info *transport.TLSInfo, adminCAs *caBundle, protos []st
 		if trusted != nil {
 			pool = trusted.currentPool()
 		}
-		current.GetConfigForClient, current.ClientCAs = nil, adminCAs.mergeInto(pool)
+		current.GetConfigForClient, current.ClientCAs = nil, adminCAs.appendToCertPool(pool)
 		return current, nil
 	}
 	return c, nil

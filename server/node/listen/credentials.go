@@ -11,19 +11,19 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// establishedTLSCredentials are gRPC transport credentials for connections whose TLS handshake has already
+// postHandshakeTLSCredentials are gRPC transport credentials for connections whose TLS handshake has already
 // completed. gRPC and HTTP share a port, so the handshake runs before the connection is passed to either
 // server.
-type establishedTLSCredentials struct {
+type postHandshakeTLSCredentials struct {
 	credentials.TransportCredentials
 }
 
-func newEstablishedTLSCredentials() establishedTLSCredentials {
-	return establishedTLSCredentials{insecure.NewCredentials()}
+func newPostHandshakeTLSCredentials() postHandshakeTLSCredentials {
+	return postHandshakeTLSCredentials{insecure.NewCredentials()}
 }
 
 // ServerHandshake returns the established TLS connection together with the client's verified certificate.
-func (c establishedTLSCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c postHandshakeTLSCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	inner := conn
 	if m, ok := conn.(*cmux.MuxConn); ok {
 		inner = m.Conn
@@ -44,6 +44,6 @@ func (c establishedTLSCredentials) ServerHandshake(conn net.Conn) (net.Conn, cre
 }
 
 // Clone implements credentials.TransportCredentials.
-func (c establishedTLSCredentials) Clone() credentials.TransportCredentials {
-	return establishedTLSCredentials{c.TransportCredentials.Clone()}
+func (c postHandshakeTLSCredentials) Clone() credentials.TransportCredentials {
+	return postHandshakeTLSCredentials{c.TransportCredentials.Clone()}
 }

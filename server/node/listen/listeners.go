@@ -21,13 +21,13 @@ const reservedFileDescriptors = 150
 
 // listeners holds the open peer, metrics and client listeners.
 type listeners struct {
-	peerEndpoints, metricsEndpoints, clientEndpoints []*endpoint
+	peerEndpoints, metricsEndpoints, clientEndpoints []*listenEndpoint
 	// hasHTTPOnlyEndpoints is true if some client endpoints serve only HTTP and the others only gRPC.
 	hasHTTPOnlyEndpoints bool
 }
 
-// endpoint is one listen address. It serves TLS, plaintext or both.
-type endpoint struct {
+// listenEndpoint is one listen address. It serves TLS, plaintext or both.
+type listenEndpoint struct {
 	address                                    string
 	listener                                   net.Listener
 	servesPlaintext, servesTLS, servesOnlyHTTP bool
@@ -61,8 +61,8 @@ func (ls *listeners) open(c *config.Config) error {
 
 // openEndpoint listens on a URL's address, unless a listener for that address is already open. An http and an
 // https URL may share one address.
-func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, err error) {
-	i := slices.IndexFunc(*all, func(e *endpoint) bool { return e.address == config.ListenAddress(u) })
+func openEndpoint(c *config.Config, all *[]*listenEndpoint, u url.URL) (opened bool, err error) {
+	i := slices.IndexFunc(*all, func(e *listenEndpoint) bool { return e.address == config.ListenAddress(u) })
 	if i < 0 {
 		if err := checkSocketPath(u); err != nil {
 			return false, err
@@ -72,7 +72,7 @@ func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, e
 			return false, err
 		}
 		i, opened = len(*all), true
-		*all = append(*all, &endpoint{address: config.ListenAddress(u), listener: l})
+		*all = append(*all, &listenEndpoint{address: config.ListenAddress(u), listener: l})
 	}
 	if config.IsTLS(u) {
 		(*all)[i].servesTLS = true
@@ -112,7 +112,7 @@ func (ls *listeners) openClientEndpoint(c *config.Config, u url.URL, httpOnly bo
 
 // limitConnections caps the number of client connections, so that clients cannot exhaust the process's file
 // descriptors.
-func (e *endpoint) limitConnections() error {
+func (e *listenEndpoint) limitConnections() error {
 	n, err := runtime.FDLimit()
 	if err != nil {
 		n = math.MaxInt32 // The file descriptor limit is unknown on this platform.

@@ -26,17 +26,17 @@ const (
 	sanCacheTTL = time.Minute
 )
 
-// sanCheckCache records which certificates were found valid for which remote address, and when each result
+// sanVerificationCache records which certificates were found valid for which remote address, and when each result
 // expires. If DNS is slow, a client may disconnect before the check completes; its next connection then uses
 // the cached result.
-type sanCheckCache struct {
+type sanVerificationCache struct {
 	mu                  sync.Mutex
 	expiryByCertAndHost map[sanCacheKey]time.Time
 }
 
 type sanCacheKey struct{ certificate, host string }
 
-func (o *sanCheckCache) verifySANCached(ctx context.Context, cert *x509.Certificate, host string) error {
+func (o *sanVerificationCache) verifySANCached(ctx context.Context, cert *x509.Certificate, host string) error {
 	key := sanCacheKey{string(cert.Raw), host}
 	o.mu.Lock()
 	cached := time.Now().Before(o.expiryByCertAndHost[key])
@@ -63,7 +63,7 @@ func newSANVerifier(info *transport.TLSInfo) func(context.Context, *tls.Conn) er
 	if info.SkipClientSANVerify {
 		return nil
 	}
-	cache := sanCheckCache{expiryByCertAndHost: map[sanCacheKey]time.Time{}}
+	cache := sanVerificationCache{expiryByCertAndHost: map[sanCacheKey]time.Time{}}
 	return func(ctx context.Context, conn *tls.Conn) error {
 		certs := conn.ConnectionState().PeerCertificates
 		if len(certs) == 0 || len(certs[0].IPAddresses) == 0 && len(certs[0].DNSNames) == 0 {

@@ -15,7 +15,7 @@ import (
 // another lookup.
 func TestSANCheckIsCached(t *testing.T) {
 	cert := &x509.Certificate{Raw: []byte("certificate"), DNSNames: []string{"member.test"}}
-	o := sanCheckCache{expiryByCertAndHost: map[sanCacheKey]time.Time{}}
+	o := sanVerificationCache{expiryByCertAndHost: map[sanCacheKey]time.Time{}}
 	system := net.DefaultResolver
 	defer func() { net.DefaultResolver = system }()
 	net.DefaultResolver = everythingIsLocal(t)

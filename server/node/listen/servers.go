@@ -83,7 +83,7 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 	if s.tlsConfigs.clientListenerConfig != nil {
 		s.tlsConfigs.clientListenerConfig = withKeyspaceCAs(s.tlsConfigs.clientListenerConfig, api.ClientCAs)
 	}
-	s.grpcServer = grpcserver.NewServer(api.TransportOptions(newEstablishedTLSCredentials()))
+	s.grpcServer = grpcserver.NewServer(api.TransportOptions(newPostHandshakeTLSCredentials()))
 	api.Register(s.grpcServer)
 	if s.cfg.EnableGRPCGateway {
 		if s.grpcGateway, err = api.NewGateway(s.grpcServer); err != nil {
@@ -99,7 +99,7 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 	waitReady()
 	handler := s.newClientHTTPHandler(api)
 	if s.hasHTTPOnlyEndpoints {
-		s.httpOnlyHTTP2Server = grpcserver.NewServer(api.TransportOptions(newEstablishedTLSCredentials()))
+		s.httpOnlyHTTP2Server = grpcserver.NewServer(api.TransportOptions(newPostHandshakeTLSCredentials()))
 		s.httpOnlyHTTP2Server.HandleHTTP(handler, s.newHTTPErrorLogger())
 	} else {
 		s.grpcServer.HandleHTTP(handler, s.newHTTPErrorLogger())
@@ -116,7 +116,7 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 
 // serveHTTPEndpoint serves HTTP on one address over TLS, plaintext or both, detected from the first bytes of
 // each connection. A client certificate that has SANs must be valid for the remote address.
-func (s *Servers) serveHTTPEndpoint(e *endpoint, config *tls.Config, info *etcdtransport.TLSInfo, h http.Handler) []*http.Server {
+func (s *Servers) serveHTTPEndpoint(e *listenEndpoint, config *tls.Config, info *etcdtransport.TLSInfo, h http.Handler) []*http.Server {
 	plain, secure := e.listener, e.listener
 	if e.servesPlaintext && e.servesTLS {
 		m := cmux.New(e.listener)
@@ -141,7 +141,7 @@ func (s *Servers) serveHTTPEndpoint(e *endpoint, config *tls.Config, info *etcdt
 
 // serveClients routes the connections of one address to the gRPC or HTTP server: plaintext connections by
 // their first bytes, and TLS connections by the negotiated protocol.
-func (s *Servers) serveClients(e *endpoint, h http.Handler) {
+func (s *Servers) serveClients(e *listenEndpoint, h http.Handler) {
 	withHTTP, withGRPC := e.servesOnlyHTTP || !s.hasHTTPOnlyEndpoints, !e.servesOnlyHTTP
 	traffic := map[[2]bool]string{{true, true}: "grpc+http", {false, true}: "http", {true, false}: "grpc"}[[2]bool{withGRPC, withHTTP}]
 	l := e.listener

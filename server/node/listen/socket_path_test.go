@@ -16,7 +16,7 @@ func TestSocketDoesNotReplaceFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := config.Default()
-	if _, err := openEndpoint(&c, new([]*endpoint), url.URL{Scheme: "unix", Path: file}); err == nil {
+	if _, err := openEndpoint(&c, new([]*listenEndpoint), url.URL{Scheme: "unix", Path: file}); err == nil {
 		t.Error("a socket is opened at the path of a file")
 	}
 	if b, err := os.ReadFile(file); err != nil || string(b) != "data" {

@@ -38,7 +38,7 @@ type TLSConfigs struct {
 // them to c.
 func NewTLSConfigs(c *config.Config) (TLSConfigs, error) {
 	var t TLSConfigs
-	if err := completeTLSSettings(c); err != nil {
+	if err := populateTLSConfig(c); err != nil {
 		return t, err
 	}
 	var err error
@@ -76,9 +76,9 @@ func NewTLSConfigs(c *config.Config) (TLSConfigs, error) {
 	return t, nil
 }
 
-// completeTLSSettings generates missing certificates and copies the shared TLS settings into the client and peer
+// populateTLSConfig generates missing certificates and copies the shared TLS settings into the client and peer
 // configurations.
-func completeTLSSettings(c *config.Config) error {
+func populateTLSConfig(c *config.Config) error {
 	if err := generateSelfSignedCert(c, "auto-tls", &c.ClientTLS, c.ClientAutoTLS, slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "client"); err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func New() *Metrics {
 	log, engine, lease, work, peers := newWALMetrics(), newEngineMetrics(), newLeaseMetrics(), newDriverMetrics(), newPeerMetrics()
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	for _, part := range [][]prometheus.Collector{log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(), newFileDescriptorMetrics(), newEtcdPlaceholderMetrics()} {
+	for _, part := range [][]prometheus.Collector{log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(), newFileDescriptorMetrics(), newAlwaysZeroEtcdMetrics()} {
 		r.MustRegister(part...)
 	}
 	return &Metrics{Registry: r, WALObserver: log, EngineObserver: engine, LeaseObserver: lease, DriverObserver: work, PeerObserver: peers, peerMetrics: peers}
@@ -94,9 +94,9 @@ func newFeatureGateMetrics(g featuregate.MutableFeatureGate) prometheus.Collecto
 	return vec
 }
 
-// newEtcdPlaceholderMetrics returns the etcd metrics that do not apply to a MetaStore member. Dashboards and tests
+// newAlwaysZeroEtcdMetrics returns the etcd metrics that do not apply to a MetaStore member. Dashboards and tests
 // expect them, so they exist and stay at 0. Each help text gives the reason.
-func newEtcdPlaceholderMetrics() []prometheus.Collector {
+func newAlwaysZeroEtcdMetrics() []prometheus.Collector {
 	const (
 		tree    = "Always empty: the storage engines have no B+ tree to rebalance or spill."
 		records = "Always empty: snapshots are not marshalled, because the storage engine holds the state."

@@ -72,12 +72,12 @@ func (s *ResourceBudgets) RaftLogLimits(groups int) driver.LogLimits {
 // engine. A response is in memory twice while it is being encoded. The rest of the heap is for the key index,
 // connections and the garbage collector. Without a heap limit, each kind of data uses its default budget.
 const (
-	requestsMemoryDivisor      = 16
-	proposalsMemoryDivisor     = 8 // The proposal budget is larger than the request budget, because it also covers small requests, which the request budget ignores.
-	responsesMemoryDivisor     = 4
-	watchOutboxMemoryDivisor   = 16
-	watchReplayMemoryDivisor   = 16
-	writeResponseMemoryDivisor = 8
+	requestBudgetHeapDivisor     = 16
+	proposalBudgetHeapDivisor    = 8 // The proposal budget is larger than the request budget, because it also covers small requests, which the request budget ignores.
+	responseBudgetHeapDivisor    = 4
+	watchSendBufferHeapDivisor   = 16
+	watchReplayBufferHeapDivisor = 16
+	maxWriteResponseHeapDivisor  = 8
 )
 
 // maxRequestBudgetBytes is the upper limit of the memory budgets for in-flight requests and pending
@@ -87,25 +87,25 @@ const maxRequestBudgetBytes = 256 << 20
 // InFlightRequestBudgetBytes returns how much memory large in-flight requests may use in total, or 0 to
 // select the default of package rpc.
 func (s *ResourceBudgets) InFlightRequestBudgetBytes() int64 {
-	return s.volumeSize.capProposalBudget(min(s.cfg.HeapLimitBytes/requestsMemoryDivisor, maxRequestBudgetBytes), requestsVolumeDivisor)
+	return s.volumeSize.capBudgetByVolumeSize(min(s.cfg.HeapLimitBytes/requestBudgetHeapDivisor, maxRequestBudgetBytes), requestBudgetVolumeSizeDivisor)
 }
 
 // UnreadResponseBudgetBytes returns how much memory the responses that clients have not read yet may use in
 // total, or 0 to select the default of package rpc.
 func (s *ResourceBudgets) UnreadResponseBudgetBytes() int64 {
-	return s.cfg.HeapLimitBytes / responsesMemoryDivisor
+	return s.cfg.HeapLimitBytes / responseBudgetHeapDivisor
 }
 
 // PendingProposalBudgetBytes returns how much memory each Raft group's pending proposals may use, given the
 // number of groups, or 0 to select the default of package driver.
 func (s *ResourceBudgets) PendingProposalBudgetBytes(groups int) int {
-	return int(s.volumeSize.capProposalBudget(min(s.cfg.HeapLimitBytes/proposalsMemoryDivisor, maxRequestBudgetBytes), proposalsVolumeDivisor)) / groups
+	return int(s.volumeSize.capBudgetByVolumeSize(min(s.cfg.HeapLimitBytes/proposalBudgetHeapDivisor, maxRequestBudgetBytes), proposalBudgetVolumeSizeDivisor)) / groups
 }
 
 // MaxWriteResponseBytes returns the maximum size of the response to a write, or 0 for the default of package
 // rpc.
 func (s *ResourceBudgets) MaxWriteResponseBytes() int64 {
-	return s.cfg.HeapLimitBytes / writeResponseMemoryDivisor
+	return s.cfg.HeapLimitBytes / maxWriteResponseHeapDivisor
 }
 
 // WatchOptions returns the watch options, including the memory limits for buffered events, which all Raft
@@ -113,7 +113,7 @@ func (s *ResourceBudgets) MaxWriteResponseBytes() int64 {
 func (s *ResourceBudgets) WatchOptions() watch.Options {
 	return watch.Options{
 		ProgressNotifyInterval: s.cfg.WatchProgressInterval,
-		MaxTotalOutboxBytes:    s.cfg.HeapLimitBytes / watchOutboxMemoryDivisor,
-		MaxTotalReplayBytes:    s.cfg.HeapLimitBytes / watchReplayMemoryDivisor,
+		MaxTotalOutboxBytes:    s.cfg.HeapLimitBytes / watchSendBufferHeapDivisor,
+		MaxTotalReplayBytes:    s.cfg.HeapLimitBytes / watchReplayBufferHeapDivisor,
 	}
 }

@@ -23,22 +23,22 @@ import (
 // Raft groups share each part equally. When a group is added, the running groups keep their larger shares
 // until the next restart. With up to three groups, the remainder covers the difference.
 const (
-	unflushedWALVolumeDivisor   = 8
-	flushThresholdVolumeDivisor = 32
+	unflushedWALVolumeSizeDivisor   = 8
+	flushThresholdVolumeSizeDivisor = 32
 	// These divisors limit in-flight requests and pending proposals to a fraction of the volume size, because
 	// their data is about to be written to the volume.
-	requestsVolumeDivisor   = 32
-	proposalsVolumeDivisor  = 16
-	catchUpWALVolumeDivisor = 32
-	walSegmentVolumeDivisor = 128
+	requestBudgetVolumeSizeDivisor  = 32
+	proposalBudgetVolumeSizeDivisor = 16
+	catchUpWALVolumeSizeDivisor     = 32
+	walSegmentVolumeSizeDivisor     = 128
 
 	// While a snapshot is being received, the volume size divided by this value must stay free. The reserve
-	// is capped at maxFreeReserveBytes.
-	freeReserveVolumeDivisor = 16
-	maxFreeReserveBytes      = 64 << 20
+	// is capped at maxRequiredFreeSpaceBytes.
+	minFreeSpaceVolumeSizeDivisor = 16
+	maxRequiredFreeSpaceBytes     = 64 << 20
 
 	minWALSegmentBytes, maxWALSegmentBytes = 1 << 20, 64 << 20
-	maxFlushOrCatchUpBytes                 = 64 << 20
+	maxRaftLogSizeThresholdBytes           = 64 << 20
 	// walRetentionReserveFraction is the fraction of the volume that must stay free while the WAL retains
 	// entries for members that are catching up after a snapshot. The reserve is capped at
 	// maxWALRetentionReserveBytes.
@@ -63,22 +63,22 @@ func (v volumeSize) walSegmentBytes() int64 {
 	if v == 0 {
 		return 0
 	}
-	return min(max(int64(v)/walSegmentVolumeDivisor, minWALSegmentBytes), maxWALSegmentBytes)
+	return min(max(int64(v)/walSegmentVolumeSizeDivisor, minWALSegmentBytes), maxWALSegmentBytes)
 }
 
 // raftLogLimits returns the size limits for each Raft group's log, given the number of groups that share the
 // volume.
 func (v volumeSize) raftLogLimits(groups int) driver.LogLimits {
 	return driver.LogLimits{
-		FlushThresholdBytes: min(int64(v)/flushThresholdVolumeDivisor, maxFlushOrCatchUpBytes) / int64(groups),
-		MaxCatchUpBytes:     min(int64(v)/catchUpWALVolumeDivisor, maxFlushOrCatchUpBytes) / int64(groups),
-		MaxUnflushedBytes:   int64(v) / unflushedWALVolumeDivisor / int64(groups),
+		FlushThresholdBytes: min(int64(v)/flushThresholdVolumeSizeDivisor, maxRaftLogSizeThresholdBytes) / int64(groups),
+		MaxCatchUpBytes:     min(int64(v)/catchUpWALVolumeSizeDivisor, maxRaftLogSizeThresholdBytes) / int64(groups),
+		MaxUnflushedBytes:   int64(v) / unflushedWALVolumeSizeDivisor / int64(groups),
 	}
 }
 
 // capBudgetByVolumeSize limits a memory budget for requests or proposals to 1/divisor of the volume size,
 // because their data is about to be written to the volume. A budget of 0 is treated as maxRequestBudgetBytes.
-func (v volumeSize) capProposalBudget(budget int64, divisor int64) int64 {
+func (v volumeSize) capBudgetByVolumeSize(budget int64, divisor int64) int64 {
 	if v == 0 {
 		return budget
 	}

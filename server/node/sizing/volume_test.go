@@ -41,7 +41,7 @@ func TestPartsFitTheVolume(t *testing.T) {
 			t.Errorf("volume of %d MiB: two dumps of %d beside a log of %d", size/mib, dump/mib, log/mib)
 		}
 	}
-	if v := volumeSize(0); v.walSegmentBytes() != 0 || v.raftLogLimits(1) != (driver.LogLimits{}) || v.capProposalBudget(7, 2) != 7 {
+	if v := volumeSize(0); v.walSegmentBytes() != 0 || v.raftLogLimits(1) != (driver.LogLimits{}) || v.capBudgetByVolumeSize(7, 2) != 7 {
 		t.Error("an unknown volume bounds something")
 	}
 }

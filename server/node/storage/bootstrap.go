@@ -17,7 +17,7 @@ import (
 // MarkInitialized is a callback for Dir.UpdateMetadata. It marks the data directory as initialized, after
 // which a member can start from its contents.
 func (s *Storage) MarkInitialized(m *datadir.MemberMetadata) error {
-	if err := s.DataDir.RenewEtcdDBPlaceholder(m, s.opts.Config.UsesOnlyEtcdSettings); err != nil {
+	if err := s.DataDir.RotateEtcdDBPlaceholderID(m, s.opts.Config.UsesOnlyEtcdCompatibleSettings); err != nil {
 		return err
 	}
 	m.RestoreInProgress, m.IsInitialized = false, true
@@ -70,7 +70,7 @@ func (s *Storage) RecordFeatureLevel(l state.FeatureLevel) error {
 	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		if m.FeatureLevel < int(l) {
 			m.FeatureLevel = int(l)
-			if l > m.InitialLevel { // Log only if this is an upgrade. A new cluster that reaches its initial feature level has no older version to roll back to.
+			if l > m.InitialFeatureLevel { // Log only if this is an upgrade. A new cluster that reaches its initial feature level has no older version to roll back to.
 				s.opts.Config.Logger.Info("older versions can no longer use this data directory", "format", m.FeatureLevel)
 			}
 		}

@@ -33,7 +33,7 @@ func (s *Storage) ForceNewCluster() (err error) {
 			err = fmt.Errorf("--force-new-cluster: %w", err)
 		}
 	}()
-	if err := replayAllEntries(s.WAL, s.FirstGroup.initialStateMachine); err != nil {
+	if err := replayAllWALEntries(s.WAL, s.FirstGroup.initialStateMachine); err != nil {
 		return err
 	}
 	if _, ok := s.FirstGroup.initialStateMachine.Member(self); !ok {
@@ -52,7 +52,7 @@ func (s *Storage) ForceNewCluster() (err error) {
 			return fmt.Errorf("group %d: %w", i.ID, err)
 		}
 		machines = append(machines, g.initialStateMachine)
-		if err := s.prepareForceNewCluster(g.initialStateMachine, cluster, self); err != nil {
+		if err := s.replayGroupLogForForceNewCluster(g.initialStateMachine, cluster, self); err != nil {
 			return fmt.Errorf("group %d: %w", i.ID, err)
 		}
 	}
@@ -74,21 +74,21 @@ func (s *Storage) ForceNewCluster() (err error) {
 	return nil
 }
 
-// replayAllEntries applies all WAL entries of m's Raft group to m, including the uncommitted ones.
-func replayAllEntries(all *wal.Log, m *state.Machine) error {
+// replayAllWALEntries applies all WAL entries of m's Raft group to m, including the uncommitted ones.
+func replayAllWALEntries(all *wal.Log, m *state.Machine) error {
 	log := replica.GroupLog(all, m.Group())
 	return replica.ReplayLog(log, m, log.LastIndex())
 }
 
-// prepareForceNewCluster applies all local log entries of a Raft group other than the first, and checks that
+// replayGroupLogForForceNewCluster applies all local log entries of a Raft group other than the first, and checks that
 // this member still belongs to the group. It does not remove members yet, so that a failure in any group
 // leaves the membership of all groups unchanged.
-func (s *Storage) prepareForceNewCluster(m *state.Machine, cluster, self uint64) error {
+func (s *Storage) replayGroupLogForForceNewCluster(m *state.Machine, cluster, self uint64) error {
 	if index, _ := m.AppliedIndexAndTerm(); index == 0 {
 		s.opts.Config.Logger.Error("this member never received the data of a Raft group; that group's keyspaces will start empty", "group", m.Group())
 		return m.Bootstrap(cluster, []state.Member{{ID: self}})
 	}
-	if err := replayAllEntries(s.WAL, m); err != nil {
+	if err := replayAllWALEntries(s.WAL, m); err != nil {
 		return err
 	}
 	if m.IsMemberRemoved(self) {

@@ -25,10 +25,10 @@ type RestoreOptions struct {
 	// HashCheck specifies how to verify the file's SHA-256 hash. A file copied from an etcd data directory
 	// has no hash.
 	HashCheck etcdsnap.HashCheck
-	// BumpRevision, if not 0, is added to the restored revision, and all revisions up to the result are
+	// RevisionBumpAmount, if not 0, is added to the restored revision, and all revisions up to the result are
 	// marked as compacted. Keyspaces that are created later also start above that revision, because clients
 	// may remember revisions of an earlier keyspace with the same name.
-	BumpRevision uint64
+	RevisionBumpAmount uint64
 	// AdditionalKeyspaces are restored in addition to the default one.
 	AdditionalKeyspaces []RestoredKeyspace
 	// MaxFeatureLevel limits the feature level at which the new cluster starts; 0 means no limit. It is
@@ -48,7 +48,7 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err := c.Validate(); err != nil {
 		return &exit.Error{Code: exit.InvalidUsage, Err: err}
 	}
-	id, err := discovery.NewClusterIdentity(ctx, &c)
+	id, err := discovery.IdentityForRestoredCluster(ctx, &c)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 		return err
 	}
 	defer func() { _ = file.Close() }() // The file is only read, so a close error does not matter.
-	contents, err := file.ValidateForRestore(o.BumpRevision)
+	contents, err := file.ValidateForRestore(o.RevisionBumpAmount)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err := dir.Close(); err != nil {
 		return err
 	}
-	c.Logger.Info("restored", "file", o.SnapshotPath, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.BumpRevision), "keyspaces", 1+len(o.AdditionalKeyspaces),
+	c.Logger.Info("restored", "file", o.SnapshotPath, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.RevisionBumpAmount), "keyspaces", 1+len(o.AdditionalKeyspaces),
 		"cluster-id", dir.Metadata().ClusterID)
 	return nil
 }
@@ -91,7 +91,7 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 	m := datadir.MemberMetadata{
 		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: s.opts.Config.StorageEngine, InitialClusterToken: s.opts.Config.InitialClusterToken,
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		RestoreInProgress: true, InitialLevel: min(id.InitialLevel, cmp.Or(o.MaxFeatureLevel, id.InitialLevel)),
+		RestoreInProgress: true, InitialFeatureLevel: min(id.InitialFeatureLevel, cmp.Or(o.MaxFeatureLevel, id.InitialFeatureLevel)),
 	}
 	if len(o.AdditionalKeyspaces) > 0 {
 		m.FeatureLevel = int(state.MaxSupportedFeatureLevel)
@@ -102,7 +102,7 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 	if err := s.DataDir.RemovePartialData(); err != nil {
 		return err
 	}
-	e, err := s.openWALAndFirstEngine()
+	e, err := s.openWALAndFirstGroupEngine()
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 // importSnapshot copies the snapshot into an engine, makes it durable, and writes an index checkpoint for the
 // first start. It returns the ID of the restored cluster.
 func (s *Storage) importSnapshot(ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity) (uint64, error) {
-	rev, err := file.CopyToEngine(ctx, e, state.FirstGroup.Prefix(), o.BumpRevision, s.FirstGroup.Engines.WriteCheckpoint)
+	rev, err := file.CopyToEngine(ctx, e, state.FirstGroup.Prefix(), o.RevisionBumpAmount, s.FirstGroup.Engines.WriteCheckpoint)
 	if err != nil {
 		return 0, err
 	}

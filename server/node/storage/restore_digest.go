@@ -14,9 +14,9 @@ type restoreDigest uint64
 
 // addKeyspace adds a keyspace's ID, name, settings and data to the digest. contentDigest is the hash of the
 // data that was copied from the keyspace's snapshot.
-func (d *restoreDigest) addKeyspace(k state.KeyspaceInfo, content uint64) {
+func (d *restoreDigest) addKeyspace(k state.KeyspaceInfo, contentDigest uint64) {
 	s := k.Settings
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %d %d %d %d %x %x",
-		k.ID, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers, s.HistoryRetentionSeconds, s.ClientCA, content))
+		k.ID, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers, s.HistoryRetentionSeconds, s.ClientCA, contentDigest))
 	*d += restoreDigest(binary.BigEndian.Uint64(sum[:]))
 }

@@ -21,7 +21,7 @@ type RestoredKeyspace struct {
 func (o RestoreOptions) validateKeyspaceSnapshots() error {
 	for _, k := range o.AdditionalKeyspaces {
 		err := o.withKeyspaceSnapshot(k, func(file *etcdsnap.File) error {
-			_, err := file.ValidateForRestore(o.BumpRevision)
+			_, err := file.ValidateForRestore(o.RevisionBumpAmount)
 			return err
 		})
 		if err != nil {
@@ -47,15 +47,15 @@ func (o RestoreOptions) withKeyspaceSnapshot(k RestoredKeyspace, use func(*etcds
 // the default keyspace, whose latest revision is rev.
 func (s *Storage) importKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64, digest *restoreDigest) error {
 	lowestRev := int64(0)
-	if o.BumpRevision > 0 {
+	if o.RevisionBumpAmount > 0 {
 		lowestRev = rev
 	}
 	restored := make([]state.RestoredKeyspace, 0, len(o.AdditionalKeyspaces))
 	for _, k := range o.AdditionalKeyspaces {
 		err := o.withKeyspaceSnapshot(k, func(file *etcdsnap.File) error {
-			rev, err := file.CopyToEngine(ctx, state.WithBatchedLoad(e), state.KeyspacePrefix(k.Info.ID), o.BumpRevision, nil)
+			rev, err := file.CopyToEngine(ctx, state.WithBatchedLoad(e), state.KeyspacePrefix(k.Info.ID), o.RevisionBumpAmount, nil)
 			restored = append(restored, state.RestoredKeyspace{KeyspaceInfo: k.Info, Rev: rev})
-			if o.BumpRevision > 0 {
+			if o.RevisionBumpAmount > 0 {
 				lowestRev = max(lowestRev, rev)
 			}
 			s.warnMissingLeases(file, k.Info.Name)

@@ -59,7 +59,7 @@ func New(dir *datadir.Dir, o Options) *Storage {
 
 // Open opens the WAL, and the engine and state machine of the first group.
 func (s *Storage) Open() error {
-	e, err := s.openWALAndFirstEngine()
+	e, err := s.openWALAndFirstGroupEngine()
 	if err != nil {
 		return err
 	}
@@ -68,8 +68,8 @@ func (s *Storage) Open() error {
 	return err
 }
 
-// openWALAndFirstEngine opens the WAL and the engine of the first group.
-func (s *Storage) openWALAndFirstEngine() (e engine.Engine, err error) {
+// openWALAndFirstGroupEngine opens the WAL and the engine of the first group.
+func (s *Storage) openWALAndFirstGroupEngine() (e engine.Engine, err error) {
 	c := s.opts.Config
 	s.WAL, err = wal.Open(wal.Options{FS: s.DataDir.FS(), Dir: s.DataDir.WALPath(), SegmentSizeBytes: s.opts.ResourceBudgets.WALSegmentBytes(), Logger: c.Logger, Observer: s.opts.Metrics.WALObserver})
 	if err != nil {

@@ -223,9 +223,9 @@ type Driver struct {
 	// lastRaftStepAt is when the raft goroutine began its last loop iteration. Only that goroutine accesses
 	// it.
 	lastRaftStepAt time.Time
-	// commitIndexAtLastBalance is the commit index when balanceLeaders last checked how the leaders are
+	// commitIndexAtLastLeaderBalanceCheck is the commit index when balanceLeaders last checked how the leaders are
 	// distributed. It is owned by the raft goroutine.
-	commitIndexAtLastBalance uint64
+	commitIndexAtLastLeaderBalanceCheck uint64
 	// heartbeatMonitor is owned by the raft goroutine, and compactionTimer by the apply goroutine.
 	heartbeatMonitor heartbeatMonitor
 	compactionTimer  compactionTimer
@@ -234,9 +234,9 @@ type Driver struct {
 	compactionScanPacer *pace.Pacer
 	// snapshotReceiveMu is held while a snapshot is being received, so that only one is received at a time.
 	snapshotReceiveMu sync.Mutex
-	// offeredSnapshot is the received snapshot that Raft has yet to accept or ignore, or nil. It is owned by
+	// snapshotAwaitingRaftDecision is the received snapshot that Raft has yet to accept or ignore, or nil. It is owned by
 	// the raft goroutine.
-	offeredSnapshot *receivedSnapshot
+	snapshotAwaitingRaftDecision *receivedSnapshot
 	// acceptedSnapshotsByIndex holds the received snapshots that are waiting to be installed, by index.
 	acceptedSnapshotsByIndex sync.Map
 	// hashKVSemaphore limits the driver to one HashKV computation at a time.

@@ -61,15 +61,15 @@ func (d *Driver) stepRaft(ticked bool) error {
 	if err = cmp.Or(err, d.replica.Err()); err != nil {
 		return err
 	}
-	d.resolveOfferedSnapshot(nil)
+	d.recordRaftSnapshotDecision(nil)
 	d.handleLeaderChange()
 	d.checkCaughtUp()
 	return nil
 }
 
-// runInitialStep runs once at startup, before the first stepRaft. It first truncates the Raft log entries
+// runFirstRaftStep runs once at startup, before the first stepRaft. It first truncates the Raft log entries
 // that are already durable in the engine, because the volume may be too full to append another entry.
-func (d *Driver) runInitialStep() error {
+func (d *Driver) runFirstRaftStep() error {
 	durable, _ := d.stateMachine.Load().AppliedIndexAndTerm()
 	if err := d.truncateLog(durable); err != nil {
 		return err
@@ -110,13 +110,13 @@ func (d *Driver) checkHeartbeatDelay() {
 // processPauseThresholdElectionTimeouts is the longest gap between two iterations of the Raft loop, in
 // election timeouts, that is still considered normal. A longer gap means that the process was suspended or
 // stalled.
-const processPauseElectionTimeouts = 3
+const processPauseThresholdElectionTimeouts = 3
 
 // detectProcessPause reports whether the raft goroutine has not run for a long time, because the process was
 // suspended or a WAL read stalled. The other members will have elected a new leader by then.
 func (d *Driver) detectProcessPause() bool {
 	now := d.cfg.Runtime.Now()
-	paused := !d.lastRaftStepAt.IsZero() && now.Sub(d.lastRaftStepAt) > processPauseElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
+	paused := !d.lastRaftStepAt.IsZero() && now.Sub(d.lastRaftStepAt) > processPauseThresholdElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
 	d.lastRaftStepAt = now
 	if paused {
 		d.cfg.Logger.Warn("this member was paused or stalled; dropping queued proposals whose clients may have timed out")
@@ -171,12 +171,12 @@ func (d *Driver) processReady() error {
 		if !ok {
 			return nil
 		}
-		d.dispatchWork(w)
+		d.dispatchMessagesAndEntries(w)
 		if w.Append == nil {
 			continue
 		}
 		if d.replica.CanAppendInline(w.Append) {
-			if done, err := d.appendInline(w.Append); done {
+			if done, err := d.appendToWALSynchronously(w.Append); done {
 				signalNonBlocking(d.inbox.wakeCh)
 				return err
 			}
@@ -185,9 +185,9 @@ func (d *Driver) processReady() error {
 	}
 }
 
-// appendInline writes to the WAL directly on the raft goroutine. It returns false without writing if another
+// appendToWALSynchronously writes to the WAL directly on the raft goroutine. It returns false without writing if another
 // group's append is in progress, because waiting for a stalled disk would stop this group's heartbeats.
-func (d *Driver) appendInline(a *replica.AppendBatch) (done bool, err error) {
+func (d *Driver) appendToWALSynchronously(a *replica.AppendBatch) (done bool, err error) {
 	if !a.IsEmpty() {
 		if done, err = d.cfg.Log.TryAppend([]wal.Write{a.WALWrite}); !done {
 			return false, nil
@@ -201,11 +201,11 @@ func (d *Driver) appendInline(a *replica.AppendBatch) (done bool, err error) {
 
 func wrapAppendError(err error) error { return fmt.Errorf("append to the WAL: %w", err) }
 
-// dispatchWork queues the committed entries of w for the apply goroutine, and sends its messages. The caller
+// dispatchMessagesAndEntries queues the committed entries of w for the apply goroutine, and sends its messages. The caller
 // handles the WAL append.
-func (d *Driver) dispatchWork(w replica.ReadyWork) {
+func (d *Driver) dispatchMessagesAndEntries(w replica.ReadyBatch) {
 	if w.Append != nil && w.Append.Snapshot != nil {
-		d.resolveOfferedSnapshot(w.Append)
+		d.recordRaftSnapshotDecision(w.Append)
 	}
 	if w.Apply != nil {
 		d.applyQueue.push(applyJob{committedEntries: w.Apply})
@@ -378,7 +378,7 @@ func (d *Driver) stepCompactionScan() error {
 		if !done {
 			d.compactionScanQueue.push(r)
 		}
-		if delay := d.compactionScanPacer.PauseDurationAfter(d.cfg.Runtime.Now().Sub(start)); delay > 0 {
+		if delay := d.compactionScanPacer.PauseDurationForWork(d.cfg.Runtime.Now().Sub(start)); delay > 0 {
 			if err := d.sleep(d.ctx, delay); err != nil {
 				return err
 			}

@@ -34,7 +34,7 @@ var idempotentPeerCalls = map[string]bool{peerCallLeaseRenew: true, peerCallLeas
 // peerCallResponse is the response to a forwarded request.
 type peerCallResponse struct {
 	// Error is the text of an error, or empty on success. If the text is that of an error in
-	// errorsMatchedByText, the receiver converts it back to that error value.
+	// knownRemoteErrors, the receiver converts it back to that error value.
 	Error string `json:"error,omitempty"`
 	// NotLeader is set if the member is not the leader and did nothing.
 	NotLeader bool `json:"not_leader,omitempty"`
@@ -52,17 +52,17 @@ type peerCallResponse struct {
 	WasRetried bool `json:"-"`
 }
 
-// errorsMatchedByText lists the errors that the forwarding member reconstructs from their text, so that
+// knownRemoteErrors lists the errors that the forwarding member reconstructs from their text, so that
 // errors.Is works across the peer protocol. Members of different versions run together, so these texts must
 // never change.
-var errorsMatchedByText = []error{
+var knownRemoteErrors = []error{
 	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrMemberIDExists, state.ErrMemberIDRemoved, state.ErrMemberNotFound,
 	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoSpaceForKeyspaceCopy,
 	replica.ErrLearnerNotReady, replica.ErrUnhealthyCluster, replica.ErrNotEnoughStartedMembers,
 	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
 }
 
-// errRejectedByPeer wraps a remote error that is not in errorsMatchedByText.
+// errRejectedByPeer wraps a remote error that is not in knownRemoteErrors.
 var errRejectedByPeer = errors.New("driver: the leader rejected the request")
 
 // callLeader serves a request locally if this member is the leader, and forwards it to the leader otherwise.
@@ -189,7 +189,7 @@ func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) pe
 }
 
 func errorTextForPeer(err error) string {
-	for _, f := range errorsMatchedByText {
+	for _, f := range knownRemoteErrors {
 		if errors.Is(err, f) {
 			return f.Error()
 		}
@@ -201,7 +201,7 @@ func (a peerCallResponse) err() error {
 	if a.Error == "" {
 		return nil
 	}
-	for _, f := range errorsMatchedByText {
+	for _, f := range knownRemoteErrors {
 		if f.Error() == a.Error {
 			return f
 		}

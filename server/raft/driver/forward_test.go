@@ -88,7 +88,7 @@ func TestRepeatedMemberChange(t *testing.T) {
 		{state.MemberChange{Kind: state.PromoteLearner, Member: learner}, true, state.ErrNotLearner, 0},
 		{state.MemberChange{Kind: state.RemoveMember, Member: learner}, true, state.ErrMemberNotFound, 0},
 	} {
-		members, err := d.resolveRejectedMemberChange(t.Context(), c.change, peerCallResponse{WasRetried: c.repeated}, c.refusal)
+		members, err := d.checkIfRejectedChangeWasApplied(t.Context(), c.change, peerCallResponse{WasRetried: c.repeated}, c.refusal)
 		if len(members) != c.members || (err == nil) != (c.members > 0) || err != nil && !errors.Is(err, c.refusal) {
 			t.Errorf("%s %v, repeated: %t: %v, %v", c.change.Kind, c.change.Member, c.repeated, members, err)
 		}

@@ -31,7 +31,7 @@ func (d *Driver) runRaftLoop() {
 		}
 		d.fail(err)
 	}()
-	if err := d.runInitialStep(); err != nil {
+	if err := d.runFirstRaftStep(); err != nil {
 		d.fail(err)
 		return
 	}

@@ -41,10 +41,10 @@ type groupSyncState struct {
 	// leavingMemberID.
 	pendingReadChs  []<-chan error
 	leavingMemberID uint64
-	// movedAtByKeyspace records when the leader noticed that a keyspace had moved to another group. The old
+	// moveTimeByKeyspace records when the leader noticed that a keyspace had moved to another group. The old
 	// copy is kept for movedKeyspaceRetentionPeriod, so that all members learn of the move before its rows
 	// are removed.
-	movedAtByKeyspace map[state.KeyspaceID]time.Time
+	moveTimeByKeyspace map[state.KeyspaceID]time.Time
 	// leaderTransferAttempts counts this member's attempts to transfer leadership, and nextLeaderTransferTick
 	// is the tick of the next attempt.
 	leaderTransferAttempts int
@@ -57,8 +57,8 @@ const movedKeyspaceRetentionPeriod = 10 * time.Second
 // catalogVersions is a comparable value that changes whenever the cluster's keyspace catalog or one Raft
 // group's own keyspace list changes.
 type catalogVersions struct {
-	firstGroupMachine, localMachine         *state.Machine
-	firstGroupChangeCount, localChangeCount uint64
+	firstGroupStateMachine, localStateMachine *state.Machine
+	firstGroupChangeCount, localChangeCount   uint64
 }
 
 // syncWithFirstGroup keeps this group's members and keyspaces in line with the first Raft group, which is the
@@ -67,7 +67,7 @@ type catalogVersions struct {
 func (d *Driver) syncWithFirstGroup() {
 	f := &d.groupSync
 	if !d.replica.Status().IsLeader() {
-		f.lastSyncedVersions, f.movedAtByKeyspace = catalogVersions{}, nil
+		f.lastSyncedVersions, f.moveTimeByKeyspace = catalogVersions{}, nil
 		return
 	}
 	if f.proposalWaiter != nil {
@@ -100,23 +100,23 @@ func (d *Driver) syncWithFirstGroup() {
 func (d *Driver) removeLeavingMember() error {
 	leaving := d.stateMachine.Load().LeavingMemberIDs()
 	if slices.Contains(leaving, d.cfg.ID) {
-		d.yieldLeadership() // the leader itself is being removed, so transfer leadership and let the new leader remove it
+		d.transferLeadershipToNextVoter() // the leader itself is being removed, so transfer leadership and let the new leader remove it
 		return nil
 	}
 	if len(leaving) == 0 {
 		return nil
 	}
-	gone, err := d.isRemovedFromOtherGroups(leaving[0])
+	gone, err := d.isMemberRemovedFromOtherGroups(leaving[0])
 	if err == nil && gone {
 		d.groupSync.proposalWaiter, err = d.replica.Proposals.AddMemberChange(membership.NewRemoveMemberChange(leaving[0]))
 	}
 	return err
 }
 
-// isRemovedFromOtherGroups reports whether all Raft groups except the first have removed member id. This
+// isMemberRemovedFromOtherGroups reports whether all Raft groups except the first have removed member id. This
 // member may lag behind in those groups, so it first performs a linearizable read in each. It returns false
 // until it has opened all groups and those reads have completed.
-func (d *Driver) isRemovedFromOtherGroups(id uint64) (bool, error) {
+func (d *Driver) isMemberRemovedFromOtherGroups(id uint64) (bool, error) {
 	f, others := &d.groupSync, d.cfg.Groups.driversExceptFirst()
 	if len(others) < len(d.stateMachine.Load().AdditionalGroups()) {
 		return false, nil
@@ -149,10 +149,10 @@ func (d *Driver) isRemovedFromOtherGroups(id uint64) (bool, error) {
 	return !slices.ContainsFunc(others, func(o *Driver) bool { return membership.ContainsMember(o.stateMachine.Load().ConfState(), id) }), nil
 }
 
-// yieldLeadership transfers leadership to a connected voter that is not leaving. If the transfer fails, for
+// transferLeadershipToNextVoter transfers leadership to a connected voter that is not leaving. If the transfer fails, for
 // example because that voter's disk is stalled, the next attempt picks another voter. The group accepts
 // writes between attempts.
-func (d *Driver) yieldLeadership() {
+func (d *Driver) transferLeadershipToNextVoter() {
 	f := &d.groupSync
 	if d.tickCount < f.nextLeaderTransferTick {
 		return
@@ -170,21 +170,21 @@ func (d *Driver) yieldLeadership() {
 // as recorded in the first Raft group.
 func (d *Driver) syncMembers() (err error) {
 	catalog, local, s := d.firstGroupStateMachine(), d.stateMachine.Load(), d.replica.Status()
-	n := membership.Syncer{
+	n := membership.Reconciler{
 		DesiredMembers: catalog.Members(), CurrentConfState: local.ConfState(),
 		IsLeaving: func(id uint64) bool {
 			return slices.Contains(catalog.LeavingMemberIDs(), id) || catalog.IsMemberRemoved(id) || local.IsMemberRemoved(id)
 		},
 		IsCaughtUp: func(id uint64) bool { return membership.CheckLearnerReady(s, id) == nil },
 		IsAlive: func(id uint64) bool {
-			return d.tickCount-d.lastMessageTickByMember[id] < unresponsiveElectionTimeouts*uint64(d.cfg.ElectionTicks)
+			return d.tickCount-d.lastMessageTickByMember[id] < deadLearnerThresholdElectionTimeouts*uint64(d.cfg.ElectionTicks)
 		},
 	}
 	c, found := n.NextChange()
 	switch {
 	case !found:
 	case c.Kind == state.RemoveMember && c.Member.ID == d.cfg.ID:
-		d.yieldLeadership()
+		d.transferLeadershipToNextVoter()
 	default:
 		d.groupSync.proposalWaiter, err = d.replica.Proposals.AddMemberChange(c)
 	}
@@ -194,7 +194,7 @@ func (d *Driver) syncMembers() (err error) {
 // deadLearnerThresholdElectionTimeouts is how long a learner may send no messages before it is considered
 // dead, in election timeouts. The removal of a voter is postponed while a learner is catching up, unless that
 // learner is dead.
-const unresponsiveElectionTimeouts = 30
+const deadLearnerThresholdElectionTimeouts = 30
 
 // syncKeyspaces compares this group's keyspaces with the cluster's keyspace catalog, and proposes the next
 // change that the group is missing.
@@ -231,7 +231,7 @@ func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c st
 		deletionAborted := i.FrozenForTargetID == i.ID && catalog.KeyspaceByID(i.ID) != nil
 		switch {
 		case movedAway || deletionAborted || i.FrozenForTargetID != 0 && catalog.IsPermanentlyDeleted(i.ID):
-			seen, known := d.groupSync.movedAtByKeyspace[i.ID]
+			seen, known := d.groupSync.moveTimeByKeyspace[i.ID]
 			if !known {
 				seen = d.cfg.Runtime.Now()
 			}
@@ -257,7 +257,7 @@ func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c st
 			return state.NewFreezeKeyspaceCommand(i.ID, i.FrozenForTargetID, false), true
 		}
 	}
-	d.groupSync.movedAtByKeyspace = pending
+	d.groupSync.moveTimeByKeyspace = pending
 	return c, false
 }
 

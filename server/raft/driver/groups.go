@@ -220,12 +220,12 @@ func (d *Driver) checkLeaderless() {
 		return
 	}
 	d.ticksWithoutLeader++
-	if d.ticksWithoutLeader == leaderlessElectionTimeouts*d.cfg.ElectionTicks {
+	if d.ticksWithoutLeader == noLeaderThresholdElectionTimeouts*d.cfg.ElectionTicks {
 		d.isLeaderless.Store(true)
 		d.cfg.Logger.Warn("the group has no leader because too many of its members are unreachable", "group", d.cfg.GroupID)
 	}
 }
 
-// leaderlessElectionTimeouts is the number of election timeouts without a leader after which a group logs a
+// noLeaderThresholdElectionTimeouts is the number of election timeouts without a leader after which a group logs a
 // warning and reports IsLeaderless in its status.
-const leaderlessElectionTimeouts = 3
+const noLeaderThresholdElectionTimeouts = 3

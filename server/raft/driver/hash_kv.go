@@ -70,7 +70,7 @@ func (d *Driver) computeKeysHash(ctx context.Context, k *state.Keyspace, rev int
 	pacer := pace.New(hashKVCPUFraction, func() uint64 { return d.Status().AppliedIndex })
 	var hash uint32
 	var compact, current int64
-	err := k.RetryWhileDeleting(ctx, func() (err error) {
+	err := k.RetryWhileDeletePending(ctx, func() (err error) {
 		hash, compact, current, err = k.KV().HashKVInSteps(rev, func() error { return pacer.Pause(ctx) })
 		return err
 	})

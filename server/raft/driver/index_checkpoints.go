@@ -26,20 +26,20 @@ const (
 // indexCheckpointSchedule decides when to write index checkpoints, which speed up the restart after a crash. It is
 // owned by the flush goroutine.
 type indexCheckpointSchedule struct {
-	// checkpointedMachine is the state machine whose index was last checkpointed, or nil if a new checkpoint
+	// lastCheckpointedStateMachine is the state machine whose index was last checkpointed, or nil if a new checkpoint
 	// is due.
-	checkpointedMachine *state.Machine
+	lastCheckpointedStateMachine *state.Machine
 	// rowsWrittenAtCheckpoint and compactRevAtCheckpoint are the store's count of written rows and its
 	// compaction revision at the last checkpoint.
 	rowsWrittenAtCheckpoint, compactRevAtCheckpoint int64
-	// nextAllowedAt is the earliest time at which the next index checkpoint may be written.
-	nextAllowedAt time.Time
+	// earliestNextCheckpointAt is the earliest time at which the next index checkpoint may be written.
+	earliestNextCheckpointAt time.Time
 	// wasOutOfSpace is true if the volume had no space for an index checkpoint at the last engine flush.
 	wasOutOfSpace bool
-	// wasRemovedForSnapshot is true if the index checkpoint was deleted to free disk space for an incoming
+	// checkpointDeletedForSnapshot is true if the index checkpoint was deleted to free disk space for an incoming
 	// snapshot, so that the flush goroutine must write a new one. Any goroutine may set it, once that
 	// snapshot has been installed or discarded.
-	wasRemovedForSnapshot atomic.Bool
+	checkpointDeletedForSnapshot atomic.Bool
 }
 
 // init records the compaction revision of the index checkpoint that was loaded at startup, if there was one.
@@ -55,8 +55,8 @@ func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.
 	if idle {
 		changed *= retention.IdleFlushDivisor
 	}
-	return keys >= minKeys && m.BackgroundWorkDone() && !now.Before(i.nextAllowedAt) &&
-		(m != i.checkpointedMachine || kv.CompactRev() != i.compactRevAtCheckpoint || changed >= int64(keys/checkpointChangedRowsDivisor))
+	return keys >= minKeys && m.BackgroundWorkDone() && !now.Before(i.earliestNextCheckpointAt) &&
+		(m != i.lastCheckpointedStateMachine || kv.CompactRev() != i.compactRevAtCheckpoint || changed >= int64(keys/checkpointChangedRowsDivisor))
 }
 
 // maybeWriteIndexCheckpoint is called before an engine flush, and writes an index checkpoint to a temporary
@@ -65,15 +65,15 @@ func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.
 // flush. If the volume is short of space, the previous checkpoint is removed instead.
 func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushed bool)) {
 	begin := d.cfg.Runtime.Now()
-	if d.checkpointSchedule.wasRemovedForSnapshot.Swap(false) {
-		d.checkpointSchedule.checkpointedMachine = nil
+	if d.checkpointSchedule.checkpointDeletedForSnapshot.Swap(false) {
+		d.checkpointSchedule.lastCheckpointedStateMachine = nil
 	}
-	spaceErr := d.cfg.Engines.RemoveCheckpointIfFull()
+	spaceErr := d.cfg.Engines.RemoveCheckpointIfDiskFull()
 	if spaceErr != nil && !d.checkpointSchedule.wasOutOfSpace {
 		d.logCheckpointFailure(spaceErr)
 	}
 	if d.checkpointSchedule.wasOutOfSpace = spaceErr != nil; d.checkpointSchedule.wasOutOfSpace {
-		d.checkpointSchedule.checkpointedMachine = nil // forget the removed index checkpoint, so that a new one is written once there is disk space
+		d.checkpointSchedule.lastCheckpointedStateMachine = nil // forget the removed index checkpoint, so that a new one is written once there is disk space
 		return func(bool) {}
 	}
 	if d.logRetention.HasFlushWaiter() || !d.checkpointSchedule.isDue(m, d.cfg.MinKeysForIndexCheckpoint, begin, d.logRetention.IsIdle()) {
@@ -99,16 +99,16 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 		err = checkpoint.Write(m.WriteCheckpoint)
 	}
 	end := d.cfg.Runtime.Now()
-	d.checkpointSchedule.nextAllowedAt = end.Add(checkpointCooldownFactor * end.Sub(begin))
+	d.checkpointSchedule.earliestNextCheckpointAt = end.Add(checkpointCooldownFactor * end.Sub(begin))
 	return func(flushed bool) {
 		switch {
 		case errors.Is(err, state.ErrKeyHistoryTooLarge):
 			// One key has too many revisions for a checkpoint. Treat the checkpoint as written, because a retry
 			// is pointless until a compaction removes those revisions.
-			d.checkpointSchedule.checkpointedMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
+			d.checkpointSchedule.lastCheckpointedStateMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
 		case err != nil:
 		case flushed:
-			d.checkpointSchedule.checkpointedMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
+			d.checkpointSchedule.lastCheckpointedStateMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
 			err = checkpoint.Commit()
 		default:
 			err = checkpoint.Discard()

@@ -59,7 +59,7 @@ func newDriverWithCheckpoints(t *testing.T, fs *memdisk.FS) (d *Driver, flush fu
 	d.cfg.MinKeysForIndexCheckpoint = 1
 	flush = func() bool {
 		t.Helper()
-		d.checkpointSchedule.nextAllowedAt = time.Time{} // skip the cooldown
+		d.checkpointSchedule.earliestNextCheckpointAt = time.Time{} // skip the cooldown
 		if err := d.flushAndTruncateLog(); err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func TestInvalidCheckpointIsRemoved(t *testing.T) {
 	d, flush := newDriverWithCheckpoints(t, fs)
 	failedImage := func() (hasImage bool) {
 		t.Helper()
-		d.checkpointSchedule.checkpointedMachine = nil // make a new checkpoint due
+		d.checkpointSchedule.lastCheckpointedStateMachine = nil // make a new checkpoint due
 		fs.FailSyncAfter(0)
 		return flush()
 	}

@@ -97,7 +97,7 @@ func (k *Keyspace) currentLocation() *keyspaceLocation {
 	if c == nil || c.ID() == s.keyspaceID {
 		return s
 	}
-	if stored := k.groups.resolveStoredKeyspace(c); stored.IsServable() {
+	if stored := k.groups.lookupKeyspaceInOwningGroup(c); stored.IsServable() {
 		k.groups.transferAuthTokens()
 		s = k.groups.locateKeyspace(stored)
 		k.location.Store(s)
@@ -190,15 +190,15 @@ func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.CommandR
 			return r, term + loc.raftTermOffset, err
 		}
 		if err := k.awaitMove(ctx, loc); err != nil {
-			return k.proposeResultForMoveError(err)
+			return k.convertMoveErrorToResult(err)
 		}
 	}
 }
 
-// proposeResultForMoveError converts err, an error from waiting for a keyspace move, into the return values
+// convertMoveErrorToResult converts err, an error from waiting for a keyspace move, into the return values
 // of Propose. If the keyspace was deleted, that is reported in the CommandResult. Any other error is returned
 // as is.
-func (k *Keyspace) proposeResultForMoveError(err error) (state.CommandResult, uint64, error) {
+func (k *Keyspace) convertMoveErrorToResult(err error) (state.CommandResult, uint64, error) {
 	if errors.Is(err, state.ErrKeyspaceNotFound) {
 		return state.CommandResult{Err: err}, 0, nil
 	}
@@ -210,13 +210,13 @@ func (k *Keyspace) proposeResultForMoveError(err error) (state.CommandResult, ui
 func (k *Keyspace) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
 	loc := k.currentLocation()
 	c.Keyspace = loc.keyspaceID
-	return loc.ProposeAsync(w, c, &retryingReceiver{ReplyReceiver: receiver, waiter: w, keyspace: k, location: loc, command: c})
+	return loc.ProposeAsync(w, c, &retryOnMoveReplyReceiver{ReplyReceiver: receiver, waiter: w, keyspace: k, location: loc, command: c})
 }
 
-// retryingReceiver receives the reply to an asynchronous proposal, and proposes the command again if its
+// retryOnMoveReplyReceiver receives the reply to an asynchronous proposal, and proposes the command again if its
 // keyspace has moved to another group. It does not retry once the client has given up, because the command
 // could then take effect after the client's newer writes.
-type retryingReceiver struct {
+type retryOnMoveReplyReceiver struct {
 	replica.ReplyReceiver
 	waiter   *replica.ProposalWaiter
 	keyspace *Keyspace
@@ -225,7 +225,7 @@ type retryingReceiver struct {
 }
 
 // Receive implements replica.ReplyReceiver.
-func (r *retryingReceiver) Receive(reply replica.ProposalReply) {
+func (r *retryOnMoveReplyReceiver) Receive(reply replica.ProposalReply) {
 	if reply.Err != nil || !isWrongGroupResult(reply.CommandResult) {
 		r.ReplyReceiver.Receive(reply)
 		return

@@ -20,7 +20,7 @@ func (g *Groups) Machine() *state.Machine { return g.FirstDriver().Machine() }
 // cannot serve requests (see state.Keyspace.IsServable) while the keyspace is being imported, or until this
 // member has applied its creation in the Raft group that stores it.
 func (g *Groups) FindKeyspace(name string) *state.Keyspace {
-	return g.resolveStoredKeyspace(g.Machine().KeyspaceByName(name))
+	return g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByName(name))
 }
 
 // Keyspaces lists all keyspaces except the default one. As with FindKeyspace, some of them may not be able to
@@ -31,16 +31,16 @@ func (g *Groups) Keyspaces() []*state.Keyspace {
 		// Skip the temporary duplicates that exist while a keyspace moves between Raft groups: the unfinished
 		// new copy, and the old copy that is not removed yet.
 		if k.Info().ReplacesID == 0 {
-			all = append(all, g.resolveStoredKeyspace(k))
+			all = append(all, g.lookupKeyspaceInOwningGroup(k))
 		}
 	}
 	return all
 }
 
-// resolveStoredKeyspace takes a keyspace's entry in the cluster-wide catalog, and returns the keyspace from
+// lookupKeyspaceInOwningGroup takes a keyspace's entry in the cluster-wide catalog, and returns the keyspace from
 // the Raft group that stores its keys. It returns k itself if that group does not have the keyspace on this
 // member yet.
-func (g *Groups) resolveStoredKeyspace(k *state.Keyspace) *state.Keyspace {
+func (g *Groups) lookupKeyspaceInOwningGroup(k *state.Keyspace) *state.Keyspace {
 	if k == nil || k.Info().Group == 0 || k.Info().Importing {
 		return k
 	}
@@ -87,10 +87,10 @@ func (g *Groups) AwaitKeyspace(ctx context.Context, name string) error {
 // CreateKeyspace returns both a keyspace and an error, the keyspace is in the catalog but its group has not
 // created it yet.
 func (g *Groups) CreateKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
-	if i.Importing || g.revisionFloorForName(i.Name) == 0 {
+	if i.Importing || g.minRevisionForKeyspaceName(i.Name) == 0 {
 		// Try to create the keyspace directly. ErrNameOfDeletedKeyspace means that a deleted keyspace had the
 		// same name, which this member did not know yet; that case is handled below.
-		if k, err := g.createKeyspace(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrNameOfDeletedKeyspace) {
+		if k, err := g.createKeyspace(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrNameUsedByDeletedKeyspace) {
 			return k, err
 		}
 	}
@@ -103,7 +103,7 @@ func (g *Groups) CreateKeyspace(ctx context.Context, caller auth.Identity, i sta
 	ctx = context.WithoutCancel(ctx)
 	k, err := g.createKeyspace(ctx, caller, i)
 	if err == nil {
-		err = g.openImportedKeyspace(ctx, caller, k, g.revisionFloorForName(i.Name))
+		err = g.finishKeyspaceImport(ctx, caller, k, g.minRevisionForKeyspaceName(i.Name))
 	}
 	if err == nil {
 		return g.ensureKeyspaceInGroup(ctx, k)
@@ -120,14 +120,14 @@ func (g *Groups) lastRevOfDeletedKeyspace(name string) int64 {
 	if g.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return 0
 	}
-	return g.Machine().LastRevOfDeletedName(name)
+	return g.Machine().LastRevOfDeletedKeyspace(name)
 }
 
-// revisionFloorForName returns the revision above which a new, empty keyspace with this name must start, so
+// minRevisionForKeyspaceName returns the revision above which a new, empty keyspace with this name must start, so
 // that clients never see revisions go backwards. That is the last revision of a deleted keyspace with the
 // same name. After a cluster restore it is unknown which names existed, so the result is at least
 // Machine.PreRestoreMaxRev.
-func (g *Groups) revisionFloorForName(name string) int64 {
+func (g *Groups) minRevisionForKeyspaceName(name string) int64 {
 	if g.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return 0
 	}
@@ -203,27 +203,27 @@ func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (
 // keyspaces may be unknown. The name is then assumed to be new, as it is for most imports.
 func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *state.Keyspace, c state.Command) error {
 	if c.Kind == state.KindImportFinish {
-		return g.openImportedKeyspace(ctx, caller, k, g.lastRevOfDeletedKeyspace(k.Info().Name))
+		return g.finishKeyspaceImport(ctx, caller, k, g.lastRevOfDeletedKeyspace(k.Info().Name))
 	}
 	d := g.driverForKeyspace(k)
 	if d == nil {
 		return replica.ErrNoLeader
 	}
-	if err := g.checkSpaceForKeyspaceCopy(k, copyWriterQuotaMarginPercent); err != nil {
+	if err := g.checkSpaceForKeyspaceCopy(k, importWriteQuotaMarginPercent); err != nil {
 		return err
 	}
 	c.Caller = caller
 	return d.proposeAndCheckResult(ctx, c)
 }
 
-// openImportedKeyspace makes a fully imported keyspace available to clients. If rev is not 0, the keyspace's
+// finishKeyspaceImport makes a fully imported keyspace available to clients. If rev is not 0, the keyspace's
 // revisions continue after rev.
-func (g *Groups) openImportedKeyspace(ctx context.Context, caller auth.Identity, k *state.Keyspace, rev int64) error {
+func (g *Groups) finishKeyspaceImport(ctx context.Context, caller auth.Identity, k *state.Keyspace, rev int64) error {
 	d := g.driverForKeyspace(k)
 	if d == nil {
 		return replica.ErrNoLeader
 	}
-	if err := d.openKeyspaceAfterRev(ctx, caller, k.ID(), rev); err != nil || d.isFirstGroup() {
+	if err := d.finishImportAndBumpRevision(ctx, caller, k.ID(), rev); err != nil || d.isFirstGroup() {
 		return err
 	}
 	c := state.NewFinishImportCommand(k.ID())
@@ -235,9 +235,9 @@ func (g *Groups) openImportedKeyspace(ctx context.Context, caller auth.Identity,
 
 // groupWriteLoad is an exponentially decaying sum of the bytes that a group has written.
 type groupWriteLoad struct {
-	mu           sync.Mutex
-	decayedBytes float64
-	updatedAt    time.Time
+	mu                 sync.Mutex
+	recentWrittenBytes float64
+	updatedAt          time.Time
 }
 
 const (
@@ -251,9 +251,9 @@ const (
 func (l *groupWriteLoad) addWrittenBytes(bytes int64, now time.Time) (recent float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.decayedBytes = l.decayedBytes*math.Exp(-float64(now.Sub(l.updatedAt))/float64(writeLoadDecayTime)) + float64(bytes)
+	l.recentWrittenBytes = l.recentWrittenBytes*math.Exp(-float64(now.Sub(l.updatedAt))/float64(writeLoadDecayTime)) + float64(bytes)
 	l.updatedAt = now
-	return l.decayedBytes
+	return l.recentWrittenBytes
 }
 
 // leastLoadedGroup chooses the Raft group for a new keyspace: the one with the lowest recent write load or,

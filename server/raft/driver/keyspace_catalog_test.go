@@ -83,7 +83,7 @@ func TestDeleteRecordsLatestRevision(t *testing.T) {
 	if err := errors.Join(<-done, <-done); err != nil {
 		t.Fatal(err)
 	}
-	if got := d.Machine().LastRevOfDeletedName("one"); got != 1 {
+	if got := d.Machine().LastRevOfDeletedKeyspace("one"); got != 1 {
 		t.Errorf("the keyspace ended at revision %d, want 1", got)
 	}
 }

@@ -28,11 +28,11 @@ const (
 	// limit. The margins are percentages of the quota. The member that writes the copy uses the larger one,
 	// so that it normally notices first and can return the error to its client. The periodic check on all
 	// members uses the smaller one.
-	copyWriterQuotaMarginPercent, copyCheckQuotaMarginPercent = 5, 3
-	// maxCopyVolumeMarginBytes is the most free disk space that a keyspace move, import or restore is
+	importWriteQuotaMarginPercent, periodicCheckQuotaMarginPercent = 5, 3
+	// maxFreeSpaceMarginBytes is the most free disk space that a keyspace move, import or restore is
 	// required to leave unused. That margin is otherwise a percentage of the quota, which could be too much
 	// for a volume that is smaller than the quota.
-	maxCopyVolumeMarginBytes = 64 << 20
+	maxFreeSpaceMarginBytes = 64 << 20
 )
 
 // checkSpaceForKeyspaceCopy returns state.ErrNoSpaceForKeyspaceCopy if this member has too little quota or
@@ -48,7 +48,7 @@ func (g *Groups) checkSpaceForKeyspaceCopy(k *state.Keyspace, marginPercent int6
 			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoSpaceForKeyspaceCopy, used, quota)
 		}
 	}
-	if cfg.CheckFreeSpace != nil && cfg.CheckFreeSpace(min(marginBytes, maxCopyVolumeMarginBytes)) != nil {
+	if cfg.CheckFreeSpace != nil && cfg.CheckFreeSpace(min(marginBytes, maxFreeSpaceMarginBytes)) != nil {
 		return fmt.Errorf("%w (the volume is almost full)", state.ErrNoSpaceForKeyspaceCopy)
 	}
 	return nil
@@ -62,10 +62,10 @@ func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 		return nil
 	}
 	for _, k := range g.Machine().Keyspaces() {
-		if !isUnfinishedCopy(k) {
+		if !isKeyspaceCopyInProgress(k) {
 			continue
 		}
-		full := g.checkSpaceForKeyspaceCopy(k, copyCheckQuotaMarginPercent)
+		full := g.checkSpaceForKeyspaceCopy(k, periodicCheckQuotaMarginPercent)
 		if full == nil {
 			continue
 		}
@@ -87,10 +87,10 @@ func (g *Groups) IsCopyingKeyspace() bool {
 	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 })
 }
 
-// isUnfinishedCopy reports whether keyspace k is still being filled by a move, import or restore. It returns
+// isKeyspaceCopyInProgress reports whether keyspace k is still being filled by a move, import or restore. It returns
 // false for the old copy that a finished move or restore leaves behind, which is marked by a ReplacesID equal
 // to its own ID.
-func isUnfinishedCopy(k *state.Keyspace) bool {
+func isKeyspaceCopyInProgress(k *state.Keyspace) bool {
 	i := k.Info()
 	return i.Importing || i.ReplacesID != 0 && i.ReplacesID != i.ID
 }

@@ -60,7 +60,7 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		d := g.driverForKeyspace(k)
 		// Wait for the keyspace and retry if this member has not opened its Raft group yet, or if that group
 		// has not yet applied a recent undelete of the keyspace.
-		if d == nil || !now.IsZero() && !k.Info().Importing && !g.resolveStoredKeyspace(k).HasKeyStore() {
+		if d == nil || !now.IsZero() && !k.Info().Importing && !g.lookupKeyspaceInOwningGroup(k).HasKeyStore() {
 			if _, err := g.ensureKeyspaceInGroup(ctx, k); err != nil {
 				return false, err
 			}
@@ -69,7 +69,7 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		err := d.prepareKeyspaceDeletion(ctx, k, !now.IsZero())
 		switch {
 		case err == nil:
-		case !g.resolveStoredKeyspace(k).HasKeyStore():
+		case !g.lookupKeyspaceInOwningGroup(k).HasKeyStore():
 			return false, err
 		default:
 			// The keyspace's group could not confirm its latest revision. Delete the keyspace anyway, and
@@ -111,7 +111,7 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 // propagateDeletion commits a deletion in the group that stores the keyspace. The keyspace may have been
 // undeleted since, so its data is removed only if the catalog lists it as permanently deleted.
 func (g *Groups) propagateDeletion(ctx context.Context, d *Driver, id state.KeyspaceID) error {
-	err := g.softDeleteInGroup(ctx, d, id)
+	err := g.softDeleteInOwningGroup(ctx, d, id)
 	if errors.Is(err, state.ErrKeyspaceNotFound) && g.Machine().IsPermanentlyDeleted(id) {
 		return d.proposeAndCheckResult(ctx, state.NewRemovePlacementCommand(g.Machine().CatalogAppliedIndex(), id))
 	}
@@ -138,7 +138,7 @@ func (d *Driver) prepareKeyspaceDeletion(ctx context.Context, k *state.Keyspace,
 // newDeleteKeyspaceCommand returns the command that deletes a keyspace from the catalog. Unless now is zero,
 // it is a soft deletion with that timestamp.
 func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) state.Command {
-	rev, stored := int64(0), g.resolveStoredKeyspace(k)
+	rev, stored := int64(0), g.lookupKeyspaceInOwningGroup(k)
 	if stored.HasKeyStore() {
 		rev = stored.KV().Rev()
 	}
@@ -177,13 +177,13 @@ func (g *Groups) SoftDeletedKeyspaces() (all []replica.SoftDeletedKeyspace) {
 	return all
 }
 
-// LastDeletion returns the Raft index at which a keyspace was last deleted from the catalog; see
+// LastKeyspaceDeletionIndex returns the Raft index at which a keyspace was last deleted from the catalog; see
 // state.Machine.LastKeyspaceDeletionIndex.
-func (g *Groups) LastDeletion() uint64 { return g.Machine().LastKeyspaceDeletionIndex() }
+func (g *Groups) LastKeyspaceDeletionIndex() uint64 { return g.Machine().LastKeyspaceDeletionIndex() }
 
-// softDeleteInGroup commits a soft deletion in the group that stores the keyspace, unless that has already
+// softDeleteInOwningGroup commits a soft deletion in the group that stores the keyspace, unless that has already
 // happened.
-func (g *Groups) softDeleteInGroup(ctx context.Context, d *Driver, id state.KeyspaceID) error {
+func (g *Groups) softDeleteInOwningGroup(ctx context.Context, d *Driver, id state.KeyspaceID) error {
 	for {
 		catalogIndex, _ := g.Machine().AppliedIndexAndTerm()
 		k := g.Machine().SoftDeletedKeyspaceByID(id)
@@ -213,7 +213,7 @@ func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id 
 		if d == nil {
 			return nil, errGroupNotOpen
 		}
-		if err := g.softDeleteInGroup(ctx, d, id); err != nil {
+		if err := g.softDeleteInOwningGroup(ctx, d, id); err != nil {
 			return nil, err
 		}
 	}

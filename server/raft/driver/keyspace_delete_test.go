@@ -125,7 +125,7 @@ func TestSoftDeletedKeyspacesExpire(t *testing.T) {
 	for _, step := range []struct {
 		later time.Duration
 		left  int
-	}{{0, 3}, {minObservedDeletionAge - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1}, {day - 9*time.Hour, 1}, {time.Hour, 0}} {
+	}{{0, 3}, {minSoftDeleteAgeBeforePurge - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1}, {day - 9*time.Hour, 1}, {time.Hour, 0}} {
 		clock.ahead.Add(int64(step.later))
 		for range 3 {
 			if _, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false); err != nil {
@@ -207,7 +207,7 @@ func TestDeletionRacesWithImport(t *testing.T) {
 		t.Fatal(err)
 	}
 	late := groups.newDeleteKeyspaceCommand(k, time.Time{})
-	if err := groups.openImportedKeyspace(t.Context(), caller, k, 0); err != nil {
+	if err := groups.finishKeyspaceImport(t.Context(), caller, k, 0); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.proposeAndCheckResult(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || d.Machine().KeyspaceByName("one") == nil {

@@ -37,7 +37,7 @@ func (g *Groups) KeyspaceHandle(k *state.Keyspace) *Keyspace {
 		g.keyspaceHandles.handlesByOriginalID[origin] = handle
 	}
 	if g.Machine().KeyspaceByOriginalID(origin) == nil {
-		handle.releaseDeletedState()
+		handle.releaseDeletedKeyspaceMemory()
 	}
 	return handle
 }
@@ -52,7 +52,7 @@ func (u *keyspaceHandleCache) refreshHandles(catalog *state.Machine) {
 	defer u.mu.Unlock()
 	for origin, k := range u.handlesByOriginalID {
 		if catalog.KeyspaceByOriginalID(origin) == nil {
-			k.releaseDeletedState()
+			k.releaseDeletedKeyspaceMemory()
 			if !catalog.IsLiveOrSoftDeleted(origin) {
 				delete(u.handlesByOriginalID, origin)
 			}
@@ -67,10 +67,10 @@ func (u *keyspaceHandleCache) refreshHandles(catalog *state.Machine) {
 	}
 }
 
-// releaseDeletedState replaces the handle's reference to a deleted keyspace with an empty stub, so that the
+// releaseDeletedKeyspaceMemory replaces the handle's reference to a deleted keyspace with an empty stub, so that the
 // keyspace's memory can be freed.
-func (k *Keyspace) releaseDeletedState() {
+func (k *Keyspace) releaseDeletedKeyspaceMemory() {
 	last := &k.location.Load().lastKeyspaceState
-	for old := last.Load(); !last.CompareAndSwap(old, old.NewDeletedStub()); old = last.Load() {
+	for old := last.Load(); !last.CompareAndSwap(old, old.NewDeletedKeyspaceStub()); old = last.Load() {
 	}
 }

@@ -37,9 +37,9 @@ type keyspaceImportTracker struct {
 	// lastActiveAtByKeyspace holds, for each unfinished import, the last time at which a member may have been
 	// running it. Only AbortOrphanedImports accesses this field and the next one, so they need no lock.
 	lastActiveAtByKeyspace map[state.KeyspaceID]time.Time
-	// lastVersionWithoutImports is the last version of the keyspace catalog that had no unfinished imports. The
+	// lastCatalogVersionWithoutImports is the last version of the keyspace catalog that had no unfinished imports. The
 	// catalog is not searched again until it changes.
-	lastVersionWithoutImports catalogVersions
+	lastCatalogVersionWithoutImports catalogVersions
 }
 
 // BeginImport registers that this member is about to create and import the named keyspace. If the import is
@@ -83,11 +83,11 @@ func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
 	var errs []error
 	for _, k := range unfinished {
 		last, known := g.importTracker.lastActiveAtByKeyspace[k.ID()]
-		if !known || active.mayIncludeKeyspace(k.Info().Name) {
+		if !known || active.mayBeImportingKeyspace(k.Info().Name) {
 			last = now
 		}
 		lastActive[k.ID()] = last
-		if active.mayIncludeKeyspace(k.Info().Name) || active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !g.isRestoreSourceFrozen(k) {
+		if active.mayBeImportingKeyspace(k.Info().Name) || active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !g.isRestoreInFinalPhase(k) {
 			continue
 		}
 		// Aborting the import deletes the keyspace from the cluster's catalog. The leader of the Raft group
@@ -107,10 +107,10 @@ func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// isRestoreSourceFrozen reports whether the restore that is filling target has reached its last phase, in
+// isRestoreInFinalPhase reports whether the restore that is filling target has reached its last phase, in
 // which the keyspace to be replaced is frozen and rejects writes.
-func (g *Groups) isRestoreSourceFrozen(target *state.Keyspace) bool {
-	source := g.resolveStoredKeyspace(g.Machine().KeyspaceByID(target.Info().ReplacesID))
+func (g *Groups) isRestoreInFinalPhase(target *state.Keyspace) bool {
+	source := g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(target.Info().ReplacesID))
 	return target.Info().ReplacesID != 0 && source != nil && source.Info().FrozenForTargetID == target.ID()
 }
 
@@ -120,11 +120,11 @@ func (g *Groups) isRestoreSourceFrozen(target *state.Keyspace) bool {
 func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 	m := g.Machine()
 	if !g.FirstDriver().replica.Status().IsLeader() || m.FeatureLevel() < state.FeatureLevelRaftGroups {
-		g.importTracker.lastVersionWithoutImports = catalogVersions{}
+		g.importTracker.lastCatalogVersionWithoutImports = catalogVersions{}
 		return nil
 	}
-	version := catalogVersions{firstGroupMachine: m, firstGroupChangeCount: m.CatalogChangeCount()}
-	if g.importTracker.lastVersionWithoutImports == version {
+	version := catalogVersions{firstGroupStateMachine: m, firstGroupChangeCount: m.CatalogChangeCount()}
+	if g.importTracker.lastCatalogVersionWithoutImports == version {
 		return nil
 	}
 	for _, k := range m.Keyspaces() {
@@ -134,7 +134,7 @@ func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 		}
 	}
 	if len(unfinished) == 0 {
-		g.importTracker.lastVersionWithoutImports = version
+		g.importTracker.lastCatalogVersionWithoutImports = version
 	}
 	return unfinished
 }
@@ -148,7 +148,7 @@ type activeImports struct {
 	anyMemberUnresponsive, anyMemberTooOld bool
 }
 
-func (a *activeImports) mayIncludeKeyspace(name string) bool {
+func (a *activeImports) mayBeImportingKeyspace(name string) bool {
 	return a.anyMemberTooOld || slices.Contains(a.keyspaceNames, name)
 }
 

@@ -21,9 +21,9 @@ const (
 	peerCallGetMoveError = "keyspace/move-failure"
 	// moveChunkBytes is the approximate size of the rows that a keyspace move copies in one Raft command.
 	moveChunkBytes = 32 << 10
-	// maxCopyBytesWhileFrozen is roughly how much data a keyspace move may have left to copy when it blocks
+	// maxBytesToCopyWithWritesBlocked is roughly how much data a keyspace move may have left to copy when it blocks
 	// writes to the source keyspace for the final round.
-	maxCopyBytesWhileFrozen = 256 << 10
+	maxBytesToCopyWithWritesBlocked = 256 << 10
 	// maxStalledCopyRounds is the number of copy rounds without progress after which a keyspace move is
 	// aborted. A round makes no progress if it has almost as much to copy as the previous one.
 	maxStalledCopyRounds = 3
@@ -161,7 +161,7 @@ func (d *Driver) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest) e
 		g.moveTracker.endMove(r.KeyspaceID)
 		return err
 	}
-	m := &keyspaceMove{groups: g, caller: r.Caller, source: g.resolveStoredKeyspace(g.Machine().KeyspaceByID(r.KeyspaceID)), target: g.Machine().ReplacementKeyspace(r.KeyspaceID)}
+	m := &keyspaceMove{groups: g, caller: r.Caller, source: g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(r.KeyspaceID)), target: g.Machine().ReplacementKeyspace(r.KeyspaceID)}
 	d.workerWG.Add(1)
 	go func() {
 		defer d.workerWG.Done()
@@ -213,13 +213,13 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	}
 	machine := m.sourceDriver.stateMachine.Load()
 	if !m.targetDriver.isFirstGroup() {
-		if err := m.createTarget(ctx); err != nil {
+		if err := m.createTargetKeyspace(ctx); err != nil {
 			return err
 		}
 	}
 	release := m.source.PauseCompaction()
 	defer release()
-	copied, err := m.copyOnline(ctx)
+	copied, err := m.copyWhileWritable(ctx)
 	if err != nil {
 		return err
 	}
@@ -237,24 +237,24 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	if err := m.source.CopyMetadataRows(m.target.ID(), moveChunkBytes, m.newChunkWriter(ctx)); err != nil {
 		return err
 	}
-	if err := m.proposeToTarget(ctx, state.NewFinishImportCommand(m.target.ID())); err != nil {
+	if err := m.proposeToTargetGroup(ctx, state.NewFinishImportCommand(m.target.ID())); err != nil {
 		return err
 	}
-	err = m.groups.FirstDriver().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(m.target.ID(), m.targetTermOffset()))
+	err = m.groups.FirstDriver().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(m.target.ID(), m.raftTermOffsetAfterMove()))
 	m.writesBlockedDuration = m.sourceDriver.cfg.Runtime.Now().Sub(start)
 	return err
 }
 
-// proposeToTarget proposes an import command to the Raft group that the keyspace is moving to, and waits for
+// proposeToTargetGroup proposes an import command to the Raft group that the keyspace is moving to, and waits for
 // its result.
-func (m *keyspaceMove) proposeToTarget(ctx context.Context, c state.Command) error {
+func (m *keyspaceMove) proposeToTargetGroup(ctx context.Context, c state.Command) error {
 	c.Caller = m.caller
 	return m.targetDriver.proposeAndCheckResult(ctx, c)
 }
 
-// createTarget creates the empty keyspace that the move copies into, in the Raft group that the keyspace is
+// createTargetKeyspace creates the empty keyspace that the move copies into, in the Raft group that the keyspace is
 // moving to.
-func (m *keyspaceMove) createTarget(ctx context.Context) error {
+func (m *keyspaceMove) createTargetKeyspace(ctx context.Context) error {
 	for {
 		catalogIndex, _ := m.groups.Machine().AppliedIndexAndTerm()
 		if m.groups.Machine().KeyspaceByID(m.target.ID()) == nil {
@@ -270,10 +270,10 @@ func (m *keyspaceMove) createTarget(ctx context.Context) error {
 	}
 }
 
-// copyOnline copies the source keyspace's revisions while it still accepts writes. It repeats with the
+// copyWhileWritable copies the source keyspace's revisions while it still accepts writes. It repeats with the
 // revisions that were written in the meantime until few remain, and returns the last revision that it copied.
-func (m *keyspaceMove) copyOnline(ctx context.Context) (copied int64, err error) {
-	var rounds copyRoundTracker
+func (m *keyspaceMove) copyWhileWritable(ctx context.Context) (copied int64, err error) {
+	var rounds copyConvergenceTracker
 	for more := true; more; {
 		m.pacer = pace.New(rounds.dutyCycle(), func() uint64 { return m.targetDriver.Status().AppliedIndex - m.proposedEntryCount })
 		bytes, put := 0, m.newChunkWriter(ctx)
@@ -296,7 +296,7 @@ func (m *keyspaceMove) copyOnline(ctx context.Context) (copied int64, err error)
 // copyRevisions passes the source keyspace's revisions that are newer than after to put, in chunks. It
 // returns the last revision that it copied.
 func (m *keyspaceMove) copyRevisions(ctx context.Context, after int64, put func(state.ImportChunk) error) (copied int64, err error) {
-	err = m.source.RetryWhileDeleting(ctx, func() (err error) {
+	err = m.source.RetryWhileDeletePending(ctx, func() (err error) {
 		copied, err = m.source.CopyRevisions(after, moveChunkBytes, put)
 		return err
 	})
@@ -305,7 +305,7 @@ func (m *keyspaceMove) copyRevisions(ctx context.Context, after int64, put func(
 
 // copyConvergenceTracker decides when a keyspace move has copied enough to block writes and finish. The move
 // copies in rounds, each of which transfers the data that was written during the previous one.
-type copyRoundTracker struct {
+type copyConvergenceTracker struct {
 	// completedRounds counts the finished passes of copying the keyspace, and stalledRounds the passes that
 	// had almost as much to copy as the previous one. lastRoundBytes is how much the last pass copied.
 	completedRounds, stalledRounds, lastRoundBytes int
@@ -313,7 +313,7 @@ type copyRoundTracker struct {
 
 // dutyCycle returns the fraction of time that a keyspace move may spend copying during its next pass over the
 // data, while other requests are being served.
-func (r *copyRoundTracker) dutyCycle() float64 {
+func (r *copyConvergenceTracker) dutyCycle() float64 {
 	if r.completedRounds < len(copyDutyCycleByRound) {
 		return copyDutyCycleByRound[r.completedRounds]
 	}
@@ -323,8 +323,8 @@ func (r *copyRoundTracker) dutyCycle() float64 {
 // finishRound records that one pass of copying a keyspace has transferred the given number of bytes. It
 // reports whether another pass is needed before writes are blocked, and fails if the copy cannot keep up with
 // the writes.
-func (r *copyRoundTracker) finishRound(bytes int) (more bool, err error) {
-	if bytes < maxCopyBytesWhileFrozen {
+func (r *copyConvergenceTracker) finishRound(bytes int) (more bool, err error) {
+	if bytes < maxBytesToCopyWithWritesBlocked {
 		return false, nil
 	}
 	// A round is stalled if it copied more than 3/4 as many bytes as the previous one. The first rounds are
@@ -345,24 +345,24 @@ func (r *copyRoundTracker) finishRound(bytes int) (more bool, err error) {
 func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChunk) error {
 	now := m.targetDriver.cfg.Runtime.Now
 	return func(f state.ImportChunk) error {
-		if err := m.groups.checkSpaceForKeyspaceCopy(m.target, copyWriterQuotaMarginPercent); err != nil {
+		if err := m.groups.checkSpaceForKeyspaceCopy(m.target, importWriteQuotaMarginPercent); err != nil {
 			return err
 		}
 		start := now()
-		if err := m.proposeToTarget(ctx, state.NewImportRowsCommand(m.target.ID(), f)); err != nil {
+		if err := m.proposeToTargetGroup(ctx, state.NewImportRowsCommand(m.target.ID(), f)); err != nil {
 			return err
 		}
 		m.proposedEntryCount++
-		if d := m.pacer.PauseDurationAfter(now().Sub(start)); d > 0 {
+		if d := m.pacer.PauseDurationForWork(now().Sub(start)); d > 0 {
 			return m.targetDriver.sleep(ctx, d)
 		}
 		return nil
 	}
 }
 
-// targetTermOffset returns the offset to add to the target group's Raft term in responses, so that the
+// raftTermOffsetAfterMove returns the offset to add to the target group's Raft term in responses, so that the
 // keyspace's clients do not see the term decrease after the move.
-func (m *keyspaceMove) targetTermOffset() uint64 {
+func (m *keyspaceMove) raftTermOffsetAfterMove() uint64 {
 	return state.ComputeRaftTermOffset(m.sourceDriver.Status().Term+m.groups.CatalogEntry(m.source).RaftTermOffset, m.targetDriver.Status().Term)
 }
 
@@ -381,8 +381,8 @@ func (g *Groups) transferAuthTokens() (incomplete bool) {
 			if target == nil || target.Info().ReplacesID != 0 || target.Info().Importing {
 				continue // the keyspace's move to another group is not complete yet
 			}
-			if stored := g.resolveStoredKeyspace(target); stored.IsServable() {
-				stored.Tokens().InheritFrom(k.Tokens())
+			if stored := g.lookupKeyspaceInOwningGroup(target); stored.IsServable() {
+				stored.Tokens().CopyTokensFrom(k.Tokens())
 			} else {
 				incomplete = true
 			}

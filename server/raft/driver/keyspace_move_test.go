@@ -22,7 +22,7 @@ func TestCopyRounds(t *testing.T) {
 		"faster":                             {func(n int, share float64) int { return int(float64(n) * 2 / share) }, 6, errKeyspaceTooBusyToMove},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var r copyRoundTracker
+			var r copyConvergenceTracker
 			var err error
 			bytes, rounds := 1000*mib, 0
 			for more := true; more; rounds++ {

@@ -9,15 +9,15 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// minObservedDeletionAge is how long the leader must itself have known of a keyspace's soft deletion before
+// minSoftDeleteAgeBeforePurge is how long the leader must itself have known of a keyspace's soft deletion before
 // it purges the keyspace. This guards against a premature purge if the deletion's wall-clock timestamp is
 // wrong, because this duration is measured with the monotonic clock.
-const minObservedDeletionAge = 6 * time.Hour
+const minSoftDeleteAgeBeforePurge = 6 * time.Hour
 
 // softDeletionTracker records when this member first observed each soft deletion.
 type softDeletionTracker struct {
-	mu                    sync.Mutex
-	firstSeenAtByDeletion map[softDeletionKey]time.Time
+	mu             sync.Mutex
+	firstSeenTimes map[softDeletionKey]time.Time
 }
 
 type softDeletionKey struct {
@@ -34,14 +34,14 @@ func newSoftDeletionKey(k *state.Keyspace) softDeletionKey {
 func (s *softDeletionTracker) observeDeletions(all []*state.Keyspace, now time.Time) (observedFor []time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := s.firstSeenAtByDeletion
-	s.firstSeenAtByDeletion = make(map[softDeletionKey]time.Time, len(all))
+	old := s.firstSeenTimes
+	s.firstSeenTimes = make(map[softDeletionKey]time.Time, len(all))
 	for _, k := range all {
 		since, known := old[newSoftDeletionKey(k)]
 		if !known {
 			since = now
 		}
-		s.firstSeenAtByDeletion[newSoftDeletionKey(k)] = since
+		s.firstSeenTimes[newSoftDeletionKey(k)] = since
 		observedFor = append(observedFor, now.Sub(since))
 	}
 	return observedFor
@@ -77,7 +77,7 @@ func (g *Groups) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged 
 func findExpiredSoftDeletion(all []*state.Keyspace, observedFor []time.Duration, now time.Time) (i *state.KeyspaceInfo, found bool) {
 	for n, k := range all {
 		age := now.Sub(time.UnixMilli(k.Info().DeletedAtUnixMillis))
-		if observedFor[n] >= SoftDeleteRetention || age >= SoftDeleteRetention && observedFor[n] >= minObservedDeletionAge {
+		if observedFor[n] >= SoftDeleteRetention || age >= SoftDeleteRetention && observedFor[n] >= minSoftDeleteAgeBeforePurge {
 			return k.Info(), true
 		}
 	}

@@ -31,7 +31,7 @@ func (g *Groups) BeginRestore(ctx context.Context, caller auth.Identity, name st
 	if m := g.newKeyspaceMove(target, caller); m.targetDriver == nil {
 		return target, errGroupNotOpen
 	} else if !m.targetDriver.isFirstGroup() {
-		return target, m.createTarget(ctx)
+		return target, m.createTargetKeyspace(ctx)
 	}
 	return target, nil
 }
@@ -54,10 +54,10 @@ func (g *Groups) FinishRestore(ctx context.Context, caller auth.Identity, target
 	if source == nil {
 		return state.ErrKeyspaceNotFound
 	}
-	if err := m.targetDriver.openKeyspaceAfterRev(ctx, caller, target.ID(), source.KV().Rev()); err != nil {
+	if err := m.targetDriver.finishImportAndBumpRevision(ctx, caller, target.ID(), source.KV().Rev()); err != nil {
 		return err
 	}
-	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(target.ID(), m.targetTermOffset()))
+	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(target.ID(), m.raftTermOffsetAfterMove()))
 }
 
 // AbortRestore deletes the target of a failed restore, which leaves the source keyspace unchanged.
@@ -65,10 +65,10 @@ func (g *Groups) AbortRestore(ctx context.Context, target *state.Keyspace) error
 	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(target.ID()))
 }
 
-// openKeyspaceAfterRev finishes the import of a keyspace, so that it can serve clients. If rev is not 0, it
+// finishImportAndBumpRevision finishes the import of a keyspace, so that it can serve clients. If rev is not 0, it
 // first bumps the keyspace's revision above rev, because clients may have seen revisions up to rev under the
 // same name.
-func (d *Driver) openKeyspaceAfterRev(ctx context.Context, caller auth.Identity, id state.KeyspaceID, rev int64) error {
+func (d *Driver) finishImportAndBumpRevision(ctx context.Context, caller auth.Identity, id state.KeyspaceID, rev int64) error {
 	c := state.NewFinishImportCommand(id)
 	c.Caller = caller
 	if rev == 0 {
@@ -96,7 +96,7 @@ var errGroupNotOpen = errors.New("this member has not opened the group yet")
 // target holds the restored data, and the move's source is the existing keyspace that target will replace.
 func (g *Groups) newKeyspaceMove(target *state.Keyspace, caller auth.Identity) *keyspaceMove {
 	m := &keyspaceMove{groups: g, caller: caller, target: target, targetDriver: g.driverForKeyspace(target)}
-	if m.source = g.resolveStoredKeyspace(g.Machine().KeyspaceByID(target.Info().ReplacesID)); m.source != nil {
+	if m.source = g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(target.Info().ReplacesID)); m.source != nil {
 		m.sourceDriver = g.driverForKeyspace(m.source)
 	}
 	return m

@@ -28,9 +28,9 @@ type leaderState struct {
 	// catalogChangeCount is the value of Machine.CatalogChangeCount when leaseRegistries was built. The list is
 	// rebuilt when that value changes.
 	catalogChangeCount uint64
-	// nextRegistryIndex is the position in leaseRegistries at which expireLeases starts, so that a keyspace
+	// nextLeaseRegistryIndex is the position in leaseRegistries at which expireLeases starts, so that a keyspace
 	// with many expired leases does not starve the others.
-	nextRegistryIndex int
+	nextLeaseRegistryIndex int
 }
 
 // keyspaceLeases is the lease registry of one keyspace.
@@ -184,9 +184,9 @@ func (d *Driver) leaderTransferCandidates() []uint64 {
 }
 
 const (
-	// leaderBalanceElectionTimeouts is the interval, in election timeouts, between checks whether the leaders
+	// leaderBalanceIntervalElectionTimeouts is the interval, in election timeouts, between checks whether the leaders
 	// of the Raft groups are spread evenly across the members.
-	leaderBalanceElectionTimeouts = 2
+	leaderBalanceIntervalElectionTimeouts = 2
 	// maxTransfereeLagEntries is how many entries a member may lag behind the leader and still be given
 	// leadership to balance the leaders across members.
 	maxTransfereeLagEntries = 1000
@@ -196,14 +196,14 @@ const (
 // every tick. The first Raft group is exempt, because balancing would undo an administrator's MoveLeader
 // request.
 func (d *Driver) balanceLeaders() {
-	if d.tickCount++; d.tickCount%uint64(leaderBalanceElectionTimeouts*d.cfg.ElectionTicks) != 0 || d.isFirstGroup() {
+	if d.tickCount++; d.tickCount%uint64(leaderBalanceIntervalElectionTimeouts*d.cfg.ElectionTicks) != 0 || d.isFirstGroup() {
 		return
 	}
 	s := d.replica.Status()
 	// A new leader must have stored and applied all entries that were committed at the previous balancing
 	// check. This rules out a member that responds to heartbeats but has stopped writing or applying entries.
-	prevCommitted := d.commitIndexAtLastBalance
-	d.commitIndexAtLastBalance = s.CommitIndex
+	prevCommitted := d.commitIndexAtLastLeaderBalanceCheck
+	d.commitIndexAtLastLeaderBalanceCheck = s.CommitIndex
 	if !s.IsLeader() {
 		return
 	}
@@ -222,7 +222,7 @@ func (d *Driver) balanceLeaders() {
 		// Require a recent message, because a hung process keeps its connection open but must not become the
 		// leader.
 		responsive := d.lastMessageTickByMember[id]+1 >= d.tickCount
-		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge, leaderBalanceElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
+		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge, leaderBalanceIntervalElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
 		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted && d.replica.MemberMayHaveApplied(id, prevCommitted) && s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] && (target == 0 || groupsLed[id] < groupsLed[target]) {
 			target = id
 		}

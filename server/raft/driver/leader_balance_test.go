@@ -86,7 +86,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 			}
 			var next uint64
 			for range 5 * d.cfg.ElectionTicks {
-				d.commitIndexAtLastBalance = elected // pretend that the previous balancing check saw this commit index
+				d.commitIndexAtLastLeaderBalanceCheck = elected // pretend that the previous balancing check saw this commit index
 				work(m1)
 				work(m)
 				for len(a.sent) > 0 {

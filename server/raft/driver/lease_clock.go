@@ -16,10 +16,10 @@ type leaseClock struct {
 	stallTolerance time.Duration
 
 	mu sync.Mutex
-	// renewalsBlockedSince is when this member last recorded its commit index as awaitedAppliedIndex. Until
+	// renewalsBlockedSince is when this member last recorded its commit index as commitIndexToApply. Until
 	// that index is applied, lease renewals count as blocked since this time.
 	renewalsBlockedSince time.Time
-	awaitedAppliedIndex  uint64
+	commitIndexToApply   uint64
 	// totalPauseDuration is the total length of the lease clock's earlier pauses, excluding the current one.
 	totalPauseDuration time.Duration
 }
@@ -30,9 +30,9 @@ type leaseClock struct {
 func (c *leaseClock) update(now time.Time, committed, applied uint64, termApplied bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if termApplied && applied >= c.awaitedAppliedIndex {
+	if termApplied && applied >= c.commitIndexToApply {
 		c.totalPauseDuration += c.currentPauseDuration(now)
-		c.renewalsBlockedSince, c.awaitedAppliedIndex = now, committed
+		c.renewalsBlockedSince, c.commitIndexToApply = now, committed
 	}
 }
 

@@ -21,13 +21,13 @@ const (
 // another member is the leader when it commits, because only the current leader's expiry times are valid.
 func (d *Driver) expireLeases() {
 	budget := min(maxLeaseExpiriesPerEntry, max(1, int(maxLeaseExpiriesPerSecond*d.cfg.TickInterval/time.Second)))
-	now, first := d.leaseClockNow(), d.leaderState.nextRegistryIndex
+	now, first := d.leaseClockNow(), d.leaderState.nextLeaseRegistryIndex
 	for i := range d.leaderState.leaseRegistries {
 		at := (first + i) % len(d.leaderState.leaseRegistries)
 		if budget <= 0 {
 			// The limit on lease expiries for this tick is reached, so resume with this keyspace on the next
 			// tick.
-			d.leaderState.nextRegistryIndex = at
+			d.leaderState.nextLeaseRegistryIndex = at
 			return
 		}
 		r := d.leaderState.leaseRegistries[at]
@@ -78,7 +78,7 @@ func (d *Driver) serveLeaseRequest(ctx context.Context, kind string, r leaseRequ
 }
 
 func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseRequest) (peerCallResponse, error) {
-	if err := d.awaitLeasePrimary(ctx); err != nil {
+	if err := d.confirmLeadershipForLeases(ctx); err != nil {
 		return peerCallResponse{}, err
 	}
 	k := d.stateMachine.Load().KeyspaceByID(r.KeyspaceID)
@@ -95,12 +95,12 @@ func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseR
 	return peerCallResponse{LeaseTTLMillis: remaining.Milliseconds()}, err
 }
 
-// awaitLeasePrimary returns once this member has confirmed that it is the leader and may renew leases, or
+// confirmLeadershipForLeases returns once this member has confirmed that it is the leader and may renew leases, or
 // returns lease.ErrNotPrimary. It performs a linearizable read, because a deposed leader that does not know
 // it yet must not renew leases. It repeats the read until an entry of the current term is applied, because
 // until then the log may still hold a revocation from the previous leader. If this leader's disk is stalled,
 // the read returns only when leadership is transferred, and the request has to go to the new leader.
-func (d *Driver) awaitLeasePrimary(ctx context.Context) error {
+func (d *Driver) confirmLeadershipForLeases(ctx context.Context) error {
 	for {
 		changed := d.LeaderChanged()
 		if !d.replica.Status().IsLeader() {

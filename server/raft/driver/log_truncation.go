@@ -14,7 +14,7 @@ import (
 // the member is idle.
 func (d *Driver) isFlushDue() bool {
 	s := d.logRetention.FlushState(d.cfg.FlushAfterEntries)
-	if s.HasFlushWaiter || d.flushWouldUnpinWAL() {
+	if s.HasFlushWaiter || d.flushWouldFreeWALSegments() {
 		// Flush even if the log has barely grown, because the apply goroutine is blocked until the next
 		// flush, or old WAL segments cannot be reclaimed without one. Apply can be blocked with little log
 		// growth if the last flush had to wait for a defragmentation: that flush also stored the entries
@@ -30,27 +30,27 @@ func (d *Driver) isFlushDue() bool {
 	// if the flush also writes an index checkpoint, so the early flush waits until the next checkpoint is
 	// allowed.
 	return s.IsFlushDue && grown >= growth ||
-		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpointSchedule.nextAllowedAt)
+		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpointSchedule.earliestNextCheckpointAt)
 }
 
-// pinsWALSegments reports whether a few entries of this group keep old WAL segments from being reclaimed.
-func (d *Driver) pinsWALSegments() bool { return d.groupLog.PinsSegments() }
+// blocksWALSegmentReclaim reports whether a few entries of this group keep old WAL segments from being reclaimed.
+func (d *Driver) blocksWALSegmentReclaim() bool { return d.groupLog.PinsSegments() }
 
-// flushWouldUnpinWAL reports whether this group's entries keep old segments of the shared WAL from being
+// flushWouldFreeWALSegments reports whether this group's entries keep old segments of the shared WAL from being
 // reclaimed, and flushing the engine would allow truncating these entries.
-func (d *Driver) flushWouldUnpinWAL() bool {
-	if !d.pinsWALSegments() {
+func (d *Driver) flushWouldFreeWALSegments() bool {
+	if !d.blocksWALSegmentReclaim() {
 		return false
 	}
 	first, last := d.groupLog.FirstIndex(), d.logRetention.AppliedIndex()
-	return last >= first && (d.walHeadroomBytes() < 0 || d.truncationIndexToUnpinWAL(first, last) > 0)
+	return last >= first && (d.walHeadroomBytes() < 0 || d.truncationIndexToFreeWALSegments(first, last) > 0)
 }
 
 // tickLogRetention is called on every tick. It wakes the flush goroutine if this group is idle, or if it
 // retains extra log entries, for example for a snapshot transfer. Writes normally trigger log truncation, but
 // other groups may need the space in the shared WAL even if this group receives no more writes.
 func (d *Driver) tickLogRetention() {
-	if d.logRetention.Tick(d.cfg.Runtime.Now()) || d.pinsWALSegments() || d.logRetention.RetainsEntriesForSnapshots() {
+	if d.logRetention.Tick(d.cfg.Runtime.Now()) || d.blocksWALSegmentReclaim() || d.logRetention.RetainsEntriesForSnapshots() {
 		signalNonBlocking(d.logRetention.FlushWakeCh)
 	}
 	d.retryFailedSnapshots()
@@ -140,12 +140,12 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 		return 0 // truncate nothing, because the log is about to be reset for a snapshot that was just installed
 	}
 	keepFrom := first
-	if d.pinsWALSegments() {
+	if d.blocksWALSegmentReclaim() {
 		if d.walHeadroomBytes() < 0 {
-			d.logRetention.MarkRetainedEntriesDropped()
+			d.logRetention.MarkCatchUpEntriesTruncated()
 			return durable
 		}
-		return d.truncationIndexToUnpinWAL(first, durable)
+		return d.truncationIndexToFreeWALSegments(first, durable)
 	}
 	if durable > d.cfg.SnapshotCatchUpEntries {
 		keepFrom = max(first, durable-d.cfg.SnapshotCatchUpEntries)
@@ -154,18 +154,18 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 	for keepFrom < durable && d.groupLog.EntryBytesAfter(keepFrom) > d.logRetention.Limits.MaxCatchUpBytes {
 		keepFrom += (durable-keepFrom)/2 + 1
 	}
-	if keepFrom = d.firstIndexForSnapshotCatchUp(first, min(keepFrom, durable)); keepFrom <= first {
+	if keepFrom = d.firstIndexNeededAfterSnapshots(first, min(keepFrom, durable)); keepFrom <= first {
 		return 0
 	}
 	return keepFrom - 1
 }
 
-// truncationIndexToUnpinWAL returns the last index that can be removed from the log of a group that keeps old
+// truncationIndexToFreeWALSegments returns the last index that can be removed from the log of a group that keeps old
 // WAL segments from being reclaimed, or 0 if there is none. Unlike normal truncation, it retains only the
 // entries that connected members still lack.
-func (d *Driver) truncationIndexToUnpinWAL(first, durable uint64) uint64 {
+func (d *Driver) truncationIndexToFreeWALSegments(first, durable uint64) uint64 {
 	for id, match := range d.replica.Status().MatchIndexByMember {
-		covered := d.logRetention.LastIndexNotNeededBy(id, match)
+		covered := d.logRetention.SafeTruncationIndexForMember(id, match)
 		if covered > 0 && covered+1 < first {
 			continue // the follower is behind the start of the log, and needs a snapshot anyway
 		}
@@ -195,10 +195,10 @@ func (d *Driver) isApplyBacklogFull() bool {
 // Each entry costs about 50 bytes of memory.
 const maxRetainedLogEntries = 2 << 20
 
-// firstIndexForSnapshotCatchUp returns the first index that the log must retain. That is keepFrom, or a lower
+// firstIndexNeededAfterSnapshots returns the first index that the log must retain. That is keepFrom, or a lower
 // index if a follower that was recently sent a snapshot needs the entries after it and there is space for
 // them. The result is never below first, the log's first index.
-func (d *Driver) firstIndexForSnapshotCatchUp(first, keepFrom uint64) uint64 {
+func (d *Driver) firstIndexNeededAfterSnapshots(first, keepFrom uint64) uint64 {
 	d.logRetention.ExpireDisconnectedTransfers(func(id uint64) bool { return !d.transport.ConnectedSince(id).IsZero() }, d.cfg.Runtime.Now())
 	last := d.logRetention.AppliedIndex()
 	maxBytes := max(d.groupLog.EntryBytesAfter(first-1)+d.walHeadroomBytes(), d.logRetention.Limits.MaxCatchUpBytes)

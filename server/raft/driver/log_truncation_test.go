@@ -98,7 +98,7 @@ func TestStartupTruncatesLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	d = newDriver(t, fs, 2, 1)
-	if err := d.runInitialStep(); err != nil {
+	if err := d.runFirstRaftStep(); err != nil {
 		t.Fatal(err)
 	}
 	if first := d.cfg.Log.Group(1).FirstIndex(); first != durable-d.cfg.SnapshotCatchUpEntries {
@@ -143,7 +143,7 @@ func TestIdleMemberFlushesEarlier(t *testing.T) {
 	if !u.Tick(now.Add(retention.IdleDetectionInterval)) || !d.isFlushDue() {
 		t.Error("a quiet member waits for more")
 	}
-	d.checkpointSchedule.nextAllowedAt = d.cfg.Runtime.Now().Add(time.Minute)
+	d.checkpointSchedule.earliestNextCheckpointAt = d.cfg.Runtime.Now().Add(time.Minute)
 	if d.isFlushDue() {
 		t.Error("it does not wait until it may write an image")
 	}

@@ -10,7 +10,7 @@ type ManualDriver struct{ *Driver }
 // through the returned ManualDriver.
 func (d *Driver) StartManually(p PeerTransport, peerURLs map[uint64][]string) (ManualDriver, error) {
 	d.attachTransport(p, peerURLs)
-	return ManualDriver{d}, d.runInitialStep()
+	return ManualDriver{d}, d.runFirstRaftStep()
 }
 
 // StepRaft runs one step of the raft goroutine. ticked is set if a heartbeat interval has passed since the
@@ -48,11 +48,13 @@ func tryReceiveSignal(wake <-chan struct{}) bool {
 	}
 }
 
-// Replica returns the driver's replica. It may be modified only through ScheduleOnReplica.
+// Replica returns the driver's replica. It may be modified only through ScheduleReplicaCallback.
 func (m ManualDriver) Replica() *replica.Replica { return m.replica }
 
-// ScheduleOnReplica queues f to be called with the replica in the next StepRaft.
-func (m ManualDriver) ScheduleOnReplica(f func(*replica.Replica) error) { m.inbox.scheduleCallback(f) }
+// ScheduleReplicaCallback queues f to be called with the replica in the next StepRaft.
+func (m ManualDriver) ScheduleReplicaCallback(f func(*replica.Replica) error) {
+	m.inbox.scheduleCallback(f)
+}
 
 // PrepareRestart is like Driver.PrepareRestart, but returns the error instead of logging it.
 func (m ManualDriver) PrepareRestart() error { return m.prepareRestart() }

@@ -30,7 +30,7 @@ func (d *Driver) ChangeMembers(ctx context.Context, c state.MemberChange) ([]sta
 	}
 	a, err := d.callLeader(ctx, peerCallMemberChange, body)
 	if err != nil {
-		return d.resolveRejectedMemberChange(ctx, c, a, err)
+		return d.checkIfRejectedChangeWasApplied(ctx, c, a, err)
 	}
 	// The leader has applied the change, but the client may query this member next. ReadBarrier would not
 	// work here: it needs a quorum, which the new membership may not have yet, for example when the second
@@ -41,10 +41,10 @@ func (d *Driver) ChangeMembers(ctx context.Context, c state.MemberChange) ([]sta
 	return a.Members, nil
 }
 
-// resolveRejectedMemberChange decides whether a membership change that the leader rejected with err has in
+// checkIfRejectedChangeWasApplied decides whether a membership change that the leader rejected with err has in
 // fact succeeded. That happens if an earlier leader applied the change without responding, and the next
 // leader rejected the retry as a duplicate. It returns the member list in that case, and err otherwise.
-func (d *Driver) resolveRejectedMemberChange(ctx context.Context, c state.MemberChange, a peerCallResponse, err error) ([]state.Member, error) {
+func (d *Driver) checkIfRejectedChangeWasApplied(ctx context.Context, c state.MemberChange, a peerCallResponse, err error) ([]state.Member, error) {
 	if !a.WasRetried || d.ReadBarrier(ctx) != nil || !membership.IsChangeApplied(d.stateMachine.Load(), c) {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (respo
 		return peerCallResponse{}, err
 	}
 	if c.Kind == state.PromoteLearner {
-		if err := d.checkLearnerInOtherGroups(ctx, c.Member.ID); err != nil {
+		if err := d.checkLearnerReadyInOtherGroups(ctx, c.Member.ID); err != nil {
 			return peerCallResponse{}, err
 		}
 	}
@@ -119,9 +119,9 @@ func (d *Driver) awaitLearnerCatchUp(ctx context.Context, id uint64) {
 	}
 }
 
-// checkLearnerInOtherGroups returns an error unless the learner has also caught up in all of the cluster's
+// checkLearnerReadyInOtherGroups returns an error unless the learner has also caught up in all of the cluster's
 // other Raft groups.
-func (d *Driver) checkLearnerInOtherGroups(ctx context.Context, learner uint64) error {
+func (d *Driver) checkLearnerReadyInOtherGroups(ctx context.Context, learner uint64) error {
 	body, err := json.Marshal(learner)
 	if err != nil {
 		return err

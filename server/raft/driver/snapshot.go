@@ -59,7 +59,7 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 	started := time.Now()
 	d.cfg.Logger.Info("sending snapshot", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index)
 	err = d.transport.SendSnapshot(ctx, msg, func(w io.Writer) error {
-		return replica.WriteSnapshot(leaderOnlyWriter{w, d, m.GetTerm()}, d.cfg.GroupID, snap.Index, snap.Term, snap)
+		return replica.WriteSnapshot(leadershipCheckingWriter{w, d, m.GetTerm()}, d.cfg.GroupID, snap.Index, snap.Term, snap)
 	})
 	if err == nil {
 		d.cfg.Logger.Info("snapshot sent", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index, "took", time.Since(started).String())
@@ -67,16 +67,16 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 	return err
 }
 
-// leaderOnlyWriter aborts the sending of a snapshot once this member is no longer the leader of leaderTerm.
+// leadershipCheckingWriter aborts the sending of a snapshot once this member is no longer the leader of leaderTerm.
 // The follower would discard that snapshot anyway, and could not receive the new leader's snapshot in the
 // meantime.
-type leaderOnlyWriter struct {
+type leadershipCheckingWriter struct {
 	io.Writer
 	driver     *Driver
 	leaderTerm uint64
 }
 
-func (w leaderOnlyWriter) Write(b []byte) (int, error) {
+func (w leadershipCheckingWriter) Write(b []byte) (int, error) {
 	if s := w.driver.Status(); !s.IsLeader() || s.Term != w.leaderTerm {
 		return 0, fmt.Errorf("this member is no longer the leader of term %d", w.leaderTerm)
 	}
@@ -108,7 +108,7 @@ func (d *Driver) ReceiveSnapshot(_ context.Context, m *raftpb.Message, r io.Read
 		return err
 	}
 	d.inbox.scheduleCallback(func(r *replica.Replica) error {
-		d.offeredSnapshot = imp
+		d.snapshotAwaitingRaftDecision = imp
 		if d.admissionGate.shouldDropMessage(m) {
 			return nil // this member may not participate in Raft yet, so the snapshot is ignored and then removed
 		}
@@ -140,11 +140,11 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 	}
 	imp, err := d.cfg.Engines.BeginImport()
 	if err != nil {
-		d.checkpointSchedule.wasRemovedForSnapshot.Store(true)
+		d.checkpointSchedule.checkpointDeletedForSnapshot.Store(true)
 		return nil, err
 	}
-	reader := &spaceCheckingReader{source: r, checkFreeSpace: d.spaceReservations.checkSpaceForSnapshot, engineBuffersInMemory: imp.Engine.InMemory()}
-	reserving := &spaceReservingEngine{Engine: imp.Engine, driver: d, snapshotReader: reader}
+	reader := &freeSpaceCheckingReader{source: r, checkFreeSpace: d.spaceReservations.checkSpaceForSnapshot, engineBuffersInMemory: imp.Engine.InMemory()}
+	reserving := &diskSpaceReservingEngine{Engine: imp.Engine, driver: d, snapshotReader: reader}
 	begin, timed := time.Now(), &flushTimingEngine{Engine: reserving}
 	index, term, err := replica.ReadSnapshot(reader, d.cfg.GroupID, timed)
 	err = cmp.Or(reader.freeSpaceErr, err)
@@ -165,9 +165,9 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 	return &receivedSnapshot{index: index, EngineImport: imp, raftDecidedCh: make(chan struct{}), reservedBytes: reserving.reservedBytes}, nil
 }
 
-// spaceCheckingReader reads a snapshot and fails when the volume runs low on space. The WAL is on the same
+// freeSpaceCheckingReader reads a snapshot and fails when the volume runs low on space. The WAL is on the same
 // volume, and a member that cannot write its WAL has to stop.
-type spaceCheckingReader struct {
+type freeSpaceCheckingReader struct {
 	source         io.Reader
 	checkFreeSpace func(bytes int64) error
 	// engineBuffersInMemory is set if the engine writes nothing to disk until it has the whole snapshot.
@@ -181,7 +181,7 @@ type spaceCheckingReader struct {
 // spaceCheckIntervalBytes is the number of bytes read between free space checks.
 const spaceCheckIntervalBytes = 1 << 20
 
-func (r *spaceCheckingReader) Read(b []byte) (int, error) {
+func (r *freeSpaceCheckingReader) Read(b []byte) (int, error) {
 	if r.readBytes-r.readBytesAtLastCheck >= spaceCheckIntervalBytes {
 		need := r.readBytes - r.readBytesAtLastCheck
 		if r.engineBuffersInMemory {
@@ -197,22 +197,22 @@ func (r *spaceCheckingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// resolveOfferedSnapshot records whether Raft has accepted the snapshot that was last received from a peer,
+// recordRaftSnapshotDecision records whether Raft has accepted the snapshot that was last received from a peer,
 // and if so queues the snapshot for installation. Raft accepts a snapshot by including it in a WAL append,
 // which the caller passes as a. At the end of each Raft loop iteration the caller passes nil: a snapshot that
 // was not accepted by then has been ignored.
-func (d *Driver) resolveOfferedSnapshot(a *replica.AppendBatch) {
-	if d.offeredSnapshot == nil {
+func (d *Driver) recordRaftSnapshotDecision(a *replica.AppendBatch) {
+	if d.snapshotAwaitingRaftDecision == nil {
 		return
 	}
-	accepted := a != nil && a.Snapshot.GetMetadata().GetIndex() == d.offeredSnapshot.index
+	accepted := a != nil && a.Snapshot.GetMetadata().GetIndex() == d.snapshotAwaitingRaftDecision.index
 	if accepted {
-		d.acceptedSnapshotsByIndex.Store(d.offeredSnapshot.index, d.offeredSnapshot)
+		d.acceptedSnapshotsByIndex.Store(d.snapshotAwaitingRaftDecision.index, d.snapshotAwaitingRaftDecision)
 	}
 	if accepted || a == nil {
-		d.offeredSnapshot.acceptedByRaft = accepted
-		close(d.offeredSnapshot.raftDecidedCh)
-		d.offeredSnapshot = nil
+		d.snapshotAwaitingRaftDecision.acceptedByRaft = accepted
+		close(d.snapshotAwaitingRaftDecision.raftDecidedCh)
+		d.snapshotAwaitingRaftDecision = nil
 	}
 }
 

@@ -23,7 +23,7 @@ func TestDeposedLeaderAbortsSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	term := d.Status().Term
-	w := leaderOnlyWriter{io.Discard, d, term}
+	w := leadershipCheckingWriter{io.Discard, d, term}
 	if _, err := w.Write([]byte("a")); err != nil {
 		t.Error(err)
 	}
@@ -44,7 +44,7 @@ func TestSnapshotFailsWithoutSpace(t *testing.T) {
 	full := errors.New("full")
 	for _, late := range []bool{false, true} {
 		free := int64(10 * spaceCheckIntervalBytes)
-		r := &spaceCheckingReader{source: bytes.NewReader(make([]byte, 20*spaceCheckIntervalBytes)), engineBuffersInMemory: late, checkFreeSpace: func(n int64) error {
+		r := &freeSpaceCheckingReader{source: bytes.NewReader(make([]byte, 20*spaceCheckIntervalBytes)), engineBuffersInMemory: late, checkFreeSpace: func(n int64) error {
 			if n > free {
 				return full
 			}

@@ -76,19 +76,19 @@ func (w *diskSpaceReservations) releaseForFlush() {
 	w.reservedFlushBytes = 0
 }
 
-// spaceReservingEngine wraps the engine that an incoming snapshot is written to, and reserves space before flushing
+// diskSpaceReservingEngine wraps the engine that an incoming snapshot is written to, and reserves space before flushing
 // it.
-type spaceReservingEngine struct {
+type diskSpaceReservingEngine struct {
 	engine.Engine
 	driver         *Driver
-	snapshotReader *spaceCheckingReader
+	snapshotReader *freeSpaceCheckingReader
 	// reservedBytes is the disk space that Flush has reserved, which the caller must release with
 	// releaseSnapshotSpace.
 	reservedBytes int64
 }
 
 // Flush implements engine.Engine.
-func (e *spaceReservingEngine) Flush() error {
+func (e *diskSpaceReservingEngine) Flush() error {
 	if e.InMemory() {
 		e.reservedBytes = e.snapshotReader.readBytes
 		if err := e.driver.spaceReservations.reserveForSnapshot(e.reservedBytes); err != nil {
@@ -101,6 +101,6 @@ func (e *spaceReservingEngine) Flush() error {
 // releaseSnapshotSpace releases the reservation of a received snapshot that was installed or removed.
 func (d *Driver) releaseSnapshotSpace(bytes int64) {
 	d.spaceReservations.releaseForSnapshot(bytes)
-	d.checkpointSchedule.wasRemovedForSnapshot.Store(true)
+	d.checkpointSchedule.checkpointDeletedForSnapshot.Store(true)
 	signalNonBlocking(d.logRetention.FlushWakeCh) // retry a flush that may have been skipped for lack of space
 }

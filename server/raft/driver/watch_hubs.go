@@ -24,9 +24,9 @@ type watchHubRegistry struct {
 	// needsReconcile is true if a watched keyspace may have been deleted or moved, and reconcileHubs has not
 	// yet updated its watch hub.
 	needsReconcile atomic.Bool
-	// lastCatalogMachine and lastCatalogChangeCount identify the version of the keyspace catalog at the last
+	// lastSeenStateMachine and lastCatalogChangeCount identify the version of the keyspace catalog at the last
 	// tick. They are the first Raft group's state machine and its CatalogChangeCount.
-	lastCatalogMachine     *state.Machine
+	lastSeenStateMachine   *state.Machine
 	lastCatalogChangeCount uint64
 	// catalogChangedCh is closed the next time the cluster's keyspace catalog changes.
 	catalogChangedCh atomic.Pointer[chan struct{}]
@@ -117,11 +117,11 @@ func (s *watchHubRegistry) reconcileHubs() {
 			s.removeHub(h)
 			continue
 		}
-		switch stored := s.groups.resolveStoredKeyspace(c); {
+		switch stored := s.groups.lookupKeyspaceInOwningGroup(c); {
 		case !stored.IsServable() || stored.IsDeleted():
 			s.needsReconcile.Store(true) // this member lags behind in the keyspace's group; retry on the next tick
 		case stored.ID() != h.keyspaceID:
-			s.getOrCreateHub(func() *state.Keyspace { return s.groups.resolveStoredKeyspace(c) }, h.originalKeyspaceID)
+			s.getOrCreateHub(func() *state.Keyspace { return s.groups.lookupKeyspaceInOwningGroup(c) }, h.originalKeyspaceID)
 		case h.IsReplaySuspended():
 			h.Reset(stored.KV())
 		}
@@ -134,15 +134,15 @@ func (s *watchHubRegistry) handleCatalogChange() {
 	m := s.groups.Machine()
 	// The keyspace catalog may have changed if its change counter differs, or if a snapshot has replaced the
 	// state machine.
-	if changes := m.CatalogChangeCount(); m != s.lastCatalogMachine || changes != s.lastCatalogChangeCount {
-		s.lastCatalogMachine, s.lastCatalogChangeCount = m, changes
+	if changes := m.CatalogChangeCount(); m != s.lastSeenStateMachine || changes != s.lastCatalogChangeCount {
+		s.lastSeenStateMachine, s.lastCatalogChangeCount = m, changes
 		s.needsReconcile.Store(true)
 		next := make(chan struct{})
 		close(*s.catalogChangedCh.Swap(&next))
 		s.groups.keyspaceHandles.needsRefresh.Store(true)
 	}
 	if s.needsReconcile.Load() && s.groups.transferAuthTokens() {
-		s.lastCatalogMachine = nil // retry on the next tick
+		s.lastSeenStateMachine = nil // retry on the next tick
 	}
 	s.groups.keyspaceHandles.refreshHandles(m)
 	s.reconcileHubs()

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// errStaleStream means that data from a peer was read only after the read deadline, for example because this
+// errReadDeadlineMissed means that data from a peer was read only after the read deadline, for example because this
 // process was suspended. The peer has given up on the connection by then, so the remaining data is stale.
-var errStaleStream = errors.New("peer: data arrived after the read deadline, so the connection is stale")
+var errReadDeadlineMissed = errors.New("peer: data arrived after the read deadline, so the connection is stale")
 
 // deadlineReader reads from a peer's Raft connection, and fails if the peer is silent for too long. A live
 // peer always sends at least keepalives. The deadline is extended whenever bytes arrive, so a large message
@@ -40,7 +40,7 @@ func (f *deadlineReader) Read(b []byte) (int, error) {
 	n, err := f.connReader.Read(b)
 	f.lastReadAt = time.Now()
 	if err == nil && f.isExpired() {
-		return 0, errStaleStream
+		return 0, errReadDeadlineMissed
 	}
 	return n, err
 }

@@ -65,7 +65,7 @@ func TestLargeMessageOverASlowLink(t *testing.T) {
 			t.Errorf("%d messages arrive after %s", n, time.Since(begin))
 		}
 		_, _ = near.Close(), far.Close()
-		if err := <-ended; err == nil || errors.Is(err, errStaleStream) {
+		if err := <-ended; err == nil || errors.Is(err, errReadDeadlineMissed) {
 			t.Errorf("receive ends with %v", err)
 		}
 	})

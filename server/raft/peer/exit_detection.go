@@ -37,7 +37,7 @@ func (a *peerExitDetector) recordDialResult(err error) {
 // checkPeerExited calls Handler.HandlePeerExit if a peer's process has exited. It is called after a dial
 // fails or a connection closes, and reports each exit once.
 func (t *Transport) checkPeerExited(id uint64) {
-	if s := t.senderForPeer(id); s != nil && !t.hasInboundConn(id) && s.confirmPeerExit() {
+	if s := t.senderForPeer(id); s != nil && !t.hasInboundConn(id) && s.hasPeerProcessExited() {
 		t.cfg.Handler.HandlePeerExit(id)
 	}
 }
@@ -54,9 +54,9 @@ func (t *Transport) hasInboundConn(id uint64) bool {
 	return false
 }
 
-// confirmPeerExit reports whether the peer has been disconnected for peerExitGracePeriod and all of its URLs
+// hasPeerProcessExited reports whether the peer has been disconnected for peerExitGracePeriod and all of its URLs
 // refuse connections. It returns true only once per disconnection.
-func (s *streamSender) confirmPeerExit() bool {
+func (s *streamSender) hasPeerProcessExited() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := &s.exitDetector

@@ -91,7 +91,7 @@ func TestStaleMessagesAreDiscarded(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := <-ended; !errors.Is(err, errStaleStream) {
+		if err := <-ended; !errors.Is(err, errReadDeadlineMissed) {
 			t.Errorf("receive ends with %v", err)
 		}
 		if n := len(s.received); n != 3 {

@@ -44,17 +44,17 @@ func appendFrame(b []byte, group state.GroupID, m *raftpb.Message) ([]byte, erro
 	return b, nil
 }
 
-// maxReusedFrameBytes is the capacity of the largest frame buffer that is reused.
-const maxReusedFrameBytes = 1 << 20
+// maxReusedFrameBufferBytes is the capacity of the largest frame buffer that is reused.
+const maxReusedFrameBufferBytes = 1 << 20
 
-// receiveProgressInterval is how often Handler.HandlePartialMessage is called while a large message is
+// partialMessageReportInterval is how often Handler.HandlePartialMessage is called while a large message is
 // arriving. It is shorter than an election timeout, so that Raft keeps considering the sender alive.
-const receiveProgressInterval = 50 * time.Millisecond
+const partialMessageReportInterval = 50 * time.Millisecond
 
 // frameReader reads length-prefixed Raft messages from a peer's connection.
 type frameReader struct {
 	source io.Reader
-	// onProgress is called every receiveProgressInterval while a message is arriving.
+	// onProgress is called every partialMessageReportInterval while a message is arriving.
 	onProgress func()
 	// payloadBuf is the previous frame's buffer, which is reused for the next frame.
 	payloadBuf []byte
@@ -81,7 +81,7 @@ func (f *frameReader) readMessage() (group state.GroupID, m *raftpb.Message, err
 	if err != nil {
 		return 0, nil, err
 	}
-	if f.payloadBuf = payload; cap(payload) > maxReusedFrameBytes {
+	if f.payloadBuf = payload; cap(payload) > maxReusedFrameBufferBytes {
 		f.payloadBuf = nil
 	}
 	if crc32.Checksum(payload, crc32cTable) != binary.BigEndian.Uint32(h[:]) {
@@ -114,7 +114,7 @@ func (f *frameReader) readPayload(b []byte, n int) ([]byte, error) {
 		switch now := time.Now(); {
 		case lastProgress.IsZero():
 			lastProgress = now
-		case now.Sub(lastProgress) >= receiveProgressInterval:
+		case now.Sub(lastProgress) >= partialMessageReportInterval:
 			lastProgress = now
 			f.onProgress()
 		}

@@ -30,8 +30,8 @@ func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Requ
 		case errors.Join(err1, err2, err3) != nil:
 			http.Error(w, "the X-Metastore-Cluster, X-Metastore-From and X-Metastore-To headers must be hexadecimal IDs", http.StatusBadRequest)
 		case cluster != t.cfg.ClusterID && HaveSameBootstrapConfig(cluster, t.cfg.ClusterID):
-			if urls := r.Header.Get(headerPeerURLs); urls != "" && to == t.cfg.ID && t.cfg.OnRestoreMismatch != nil {
-				t.cfg.OnRestoreMismatch(from, strings.Split(urls, ","))
+			if urls := r.Header.Get(headerPeerURLs); urls != "" && to == t.cfg.ID && t.cfg.OnRestoredDataMismatch != nil {
+				t.cfg.OnRestoredDataMismatch(from, strings.Split(urls, ","))
 			}
 			http.Error(w, fmt.Sprintf("this is cluster %x, not %x: the members were restored from different data, or only one of them was restored",
 				t.cfg.ClusterID, cluster), http.StatusPreconditionFailed)
@@ -128,7 +128,7 @@ func (t *Transport) receiveMessages(conn net.Conn, r *bufio.Reader, from uint64)
 			return err
 		}
 		if stream.isExpired() {
-			return errStaleStream
+			return errReadDeadlineMissed
 		}
 		if t.cfg.Handler.ShouldRejectRemovedMember(from) {
 			return ErrRemoved // the peer learns of its removal when it tries to reconnect

@@ -75,9 +75,9 @@ type streamSender struct {
 	previousSender *streamSender
 	// isDraining is true if the sender has been replaced, and will stop once its queue is empty.
 	isDraining bool
-	// outage limits how often an unreachable peer is logged. Only the goroutine that executes run accesses
+	// outageLogState limits how often an unreachable peer is logged. Only the goroutine that executes run accesses
 	// it.
-	outage connectionOutage
+	outageLogState connectionOutage
 }
 
 // queuedMessage is a message that is waiting to be written.
@@ -99,7 +99,7 @@ func startStreamSender(t *Transport, id uint64, urls []string, old *streamSender
 	s.ctx, s.cancel = context.WithCancel(t.ctx)
 	if old != nil {
 		context.AfterFunc(s.ctx, old.stop)
-		switchTimer := time.AfterFunc(t.urlSwitchTimeout, s.replacePreviousSender)
+		switchTimer := time.AfterFunc(t.urlSwitchTimeout, s.switchToNewURLs)
 		context.AfterFunc(s.ctx, func() { switchTimer.Stop() })
 	}
 	go s.run(old)
@@ -132,12 +132,12 @@ func (s *streamSender) send(m groupMessage) {
 	if g := s.transport.cfg.Handler.GroupHandler(m.groupID); g != nil {
 		g.ReportUnreachable(s.peerID) // notify only the Raft group whose message was dropped
 	}
-	s.returnUnsentProposal(m)
+	s.reportUnsentProposal(m)
 }
 
-// returnUnsentProposal passes a proposal that could not be sent to GroupHandler.HandleUnsentProposal for a
+// reportUnsentProposal passes a proposal that could not be sent to GroupHandler.HandleUnsentProposal for a
 // retry, because Raft does not resend proposals. It ignores other message types.
-func (s *streamSender) returnUnsentProposal(m groupMessage) {
+func (s *streamSender) reportUnsentProposal(m groupMessage) {
 	if m.GetType() != raftpb.MsgProp {
 		return
 	}
@@ -171,9 +171,9 @@ func (s *streamSender) wakeUp() {
 	}
 }
 
-// replacePreviousSender switches over to the peer's new URLs: from now on, messages are queued on this
+// switchToNewURLs switches over to the peer's new URLs: from now on, messages are queued on this
 // sender. The sender for the old URLs stops after it has written its queued messages.
-func (s *streamSender) replacePreviousSender() {
+func (s *streamSender) switchToNewURLs() {
 	s.mu.Lock()
 	old := s.previousSender
 	s.previousSender = nil
@@ -190,7 +190,7 @@ func (s *streamSender) replacePreviousSender() {
 
 // stopAfterDraining stops the sender once its queue is empty, or immediately if it has no connection.
 func (s *streamSender) stopAfterDraining() {
-	s.replacePreviousSender() // if the peer's URLs changed twice in quick succession, also stop the sender for the oldest URLs
+	s.switchToNewURLs() // if the peer's URLs changed twice in quick succession, also stop the sender for the oldest URLs
 	s.mu.Lock()
 	s.isDraining = true
 	down := s.connectedAt.IsZero()
@@ -258,7 +258,7 @@ func (s *streamSender) handleDisconnect(err error) {
 	s.mu.Unlock()
 	if wasConnected && !errors.Is(err, errSenderReplaced) {
 		// Report the disconnect before returning the unsent proposals. HandleDisconnect marks all proposals
-		// forwarded to this peer as possibly lost, and returnUnsentProposal then clears that mark for those
+		// forwarded to this peer as possibly lost, and reportUnsentProposal then clears that mark for those
 		// that never left the queue.
 		s.transport.cfg.Handler.HandleDisconnect(s.peerID)
 	}
@@ -275,7 +275,7 @@ func (s *streamSender) handleDisconnect(err error) {
 	draining := s.isDraining
 	s.mu.Unlock()
 	for _, m := range waiting {
-		s.returnUnsentProposal(m.groupMessage)
+		s.reportUnsentProposal(m.groupMessage)
 	}
 	if draining {
 		s.cancel() // a sender for the peer's new URLs has taken over, and updates the connection metric
@@ -289,7 +289,7 @@ func (s *streamSender) handleDisconnect(err error) {
 		s.logOutage(err)
 	}
 	if wasConnected && s.ctx.Err() == nil {
-		s.outage = connectionOutage{}
+		s.outageLogState = connectionOutage{}
 		s.transport.cfg.Logger.Warn("lost connection to peer", "peer", fmt.Sprintf("%x", s.peerID), "error", err)
 		s.transport.cfg.Handler.ReportUnreachable(s.peerID)
 	}
@@ -310,7 +310,7 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 	s.connectedAt, s.exitDetector = time.Now(), peerExitDetector{}
 	s.mu.Unlock()
 	s.observer.SetConnected(true)
-	s.replacePreviousSender()
+	s.switchToNewURLs()
 	// The wording is etcd's, because existing startup scripts wait for this log line.
 	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.peerID))
 	keepalive := time.NewTicker(keepaliveInterval)
@@ -379,7 +379,7 @@ func (s *streamSender) encodeNextBatch(buf []byte) ([]byte, error) {
 	defer clear(batch) // let the messages be garbage collected, since the queue shares the batch's array
 	for _, m := range batch {
 		if m.isExpired() {
-			s.returnUnsentProposal(m.groupMessage)
+			s.reportUnsentProposal(m.groupMessage)
 			continue
 		}
 		if buf, err = appendFrame(buf, m.groupID, m.Message); err != nil {

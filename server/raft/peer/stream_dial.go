@@ -91,7 +91,7 @@ type connectionOutage struct {
 // logOutage logs why the peer is unreachable, once that has lasted for outageLogDelay. This log line is
 // where to look if a cluster does not form.
 func (s *streamSender) logOutage(err error) {
-	o, now := &s.outage, time.Now()
+	o, now := &s.outageLogState, time.Now()
 	if o.startedAt.IsZero() {
 		o.startedAt = now
 	}

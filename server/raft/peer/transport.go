@@ -117,9 +117,9 @@ type Config struct {
 	Logger             *slog.Logger
 	// Observer is optional.
 	Observer Observer
-	// OnRestoreMismatch is called for each request that is addressed to this member and rejected only because
+	// OnRestoredDataMismatch is called for each request that is addressed to this member and rejected only because
 	// its sender was restored from different data; see HaveSameBootstrapConfig. It may be nil.
-	OnRestoreMismatch func(from uint64, urls []string)
+	OnRestoredDataMismatch func(from uint64, urls []string)
 }
 
 // Transport manages a member's connections to its peers, which all Raft groups share. Its Send, SendSnapshot

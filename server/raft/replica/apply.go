@@ -122,7 +122,7 @@ func (a *Applier) publishBatchResults(out state.ApplyResult, entries []state.Ent
 
 // HandleSnapshotInstalled updates the pending proposals and reads after a snapshot has replaced the state machine.
 func (a *Applier) HandleSnapshotInstalled(index uint64) {
-	a.proposals.clearEntryIndexes()
+	a.proposals.resetPendingLogIndexes()
 	a.reads.advanceAppliedIndex(index)
 }
 

@@ -32,8 +32,8 @@ type applyStallDetector struct {
 	ticksBehindPeer int
 }
 
-// attachAppliedIndex adds this member's applied index to a heartbeat response.
-func (r *Replica) attachAppliedIndex(m *raftpb.Message) {
+// addAppliedIndexToHeartbeatResp adds this member's applied index to a heartbeat response.
+func (r *Replica) addAppliedIndexToHeartbeatResp(m *raftpb.Message) {
 	applied, _ := r.storage.stateMachine.Load().AppliedIndexAndTerm()
 	m.Index = proto.Uint64(applied)
 }

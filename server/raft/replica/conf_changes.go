@@ -55,14 +55,14 @@ func (r *Replica) trackConfChanges(entries []*raftpb.Entry) {
 	}
 }
 
-// delayMemberChange delays applying a committed membership change until its commit index is durable on this
+// delayConfChangeUntilDurable delays applying a committed membership change until its commit index is durable on this
 // member. Otherwise this member could restart with the old membership after the removed member has stopped
 // permanently. In a two-voter cluster, the remaining voter could then never be elected.
-func (r *Replica) delayMemberChange(w *ReadyWork) {
+func (r *Replica) delayConfChangeUntilDurable(w *ReadyBatch) {
 	if w.Apply == nil || !slices.ContainsFunc(w.Apply.Entries, func(e *raftpb.Entry) bool { return e.GetType() == raftpb.EntryConfChange }) {
 		return
 	}
-	r.ensureAppend(w)
+	r.ensureWALAppend(w)
 	w.Append.WALWrite.HardState = proto.CloneOf(r.rawNode.BasicStatus().HardState)
 	w.Append.WALWrite.SyncCommitIndex = true
 	w.Append.durableCh = make(chan struct{})

@@ -84,8 +84,8 @@ func TestDiskStallWithoutEntries(t *testing.T) {
 	g := newGroup(t, 3)
 	old := g.members[0]
 	g.hanging[old] = nil
-	var w ReadyWork
-	old.ensureAppend(&w)
+	var w ReadyBatch
+	old.ensureWALAppend(&w)
 	if _, err := old.Proposals.Add(put("a")); err != nil {
 		t.Fatal(err)
 	}
@@ -101,8 +101,8 @@ func TestDiskStallAfterFailedTransfer(t *testing.T) {
 	g := newGroup(t, 5)
 	old := g.members[0]
 	g.hanging[old], g.cut[g.members[1]] = nil, true
-	var w ReadyWork
-	old.ensureAppend(&w)
+	var w ReadyBatch
+	old.ensureWALAppend(&w)
 	old.TransferLeader(2)
 	g.tick(50)
 	if got := g.leaders(); len(got) != 1 || got[0] == 1 {

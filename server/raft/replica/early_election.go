@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// campaignWindowTicks is how many ticks a candidate in an early election gets to win before other members may
+// campaignTimeoutTicks is how many ticks a candidate in an early election gets to win before other members may
 // campaign. On a busy machine, a round of voting can take longer than one tick.
-const campaignWindowTicks = 5
+const campaignTimeoutTicks = 5
 
 // earlyElection replaces a leader whose process has exited, without waiting for the election timeout. All
 // followers detect the exit at about the same time, so they campaign in order of their IDs, one tick apart.
@@ -19,7 +19,7 @@ const campaignWindowTicks = 5
 //
 // On a busy machine several may campaign before one is elected, and a split vote would leave the group
 // without a leader for an election timeout. A member therefore supports only one candidate at a time, and
-// gives it campaignWindowTicks before considering another. Support affects only pre-votes, never a term or a vote,
+// gives it campaignTimeoutTicks before considering another. Support affects only pre-votes, never a term or a vote,
 // so supporting a candidate that cannot win merely delays the election.
 //
 // If this member wrongly concludes that the leader has exited, its campaign is also harmless: the others
@@ -37,9 +37,9 @@ type earlyElection struct {
 	// ticksUntilCampaign counts down until it is this member's turn to campaign.
 	ticksUntilCampaign int
 	// supportedCandidate is the candidate whose pre-vote requests this member currently accepts. The choice
-	// expires after remainingSupportTicks ticks.
-	supportedCandidate    electionCandidate
-	remainingSupportTicks int
+	// expires after candidateSupportTicksLeft ticks.
+	supportedCandidate        electionCandidate
+	candidateSupportTicksLeft int
 	// pendingPreVote is a pre-vote request that arrived before this member detected the leader's exit, or
 	// nil. It expires after pendingPreVoteTicksLeft ticks.
 	pendingPreVote          *raftpb.Message
@@ -70,7 +70,7 @@ func (r *Replica) HandlePeerExit(id uint64) error {
 		return nil
 	}
 	r.logger.Info("the leader's process has exited; starting an election", "member", formatMemberID(r.memberID), "leader", formatMemberID(id))
-	e.remainingTicks, e.ticksUntilCampaign, e.remainingSupportTicks = e.timeoutTicks, e.campaignRank(r.memberID), 0
+	e.remainingTicks, e.ticksUntilCampaign, e.candidateSupportTicksLeft = e.timeoutTicks, e.campaignRank(r.memberID), 0
 	if m := e.pendingPreVote; m != nil {
 		return r.Step(m)
 	}
@@ -89,7 +89,7 @@ func (e *earlyElection) tick(r *Replica) {
 		return
 	}
 	e.remainingTicks--
-	e.remainingSupportTicks--
+	e.candidateSupportTicksLeft--
 	e.ticksUntilCampaign--
 	e.campaign(r)
 }
@@ -113,10 +113,10 @@ func (e *earlyElection) campaign(r *Replica) {
 	}
 }
 
-// shouldPassMessage reports whether a peer's message should be passed to Raft. During an early election, it
+// shouldPassMessageToRaft reports whether a peer's message should be passed to Raft. During an early election, it
 // filters out pre-vote requests from other candidates than the one that this member currently supports, to
 // avoid a split vote.
-func (e *earlyElection) shouldPassMessage(r *Replica, m *raftpb.Message) bool {
+func (e *earlyElection) shouldPassMessageToRaft(r *Replica, m *raftpb.Message) bool {
 	switch {
 	case !e.preVoteEnabled:
 	case m.GetType() == raftpb.MsgVote:
@@ -124,7 +124,7 @@ func (e *earlyElection) shouldPassMessage(r *Replica, m *raftpb.Message) bool {
 	case m.GetType() != raftpb.MsgPreVote:
 	case e.remainingTicks == 0:
 		if e.pendingPreVote == nil {
-			e.pendingPreVote, e.pendingPreVoteTicksLeft = m, campaignWindowTicks
+			e.pendingPreVote, e.pendingPreVoteTicksLeft = m, campaignTimeoutTicks
 		}
 	case !e.prefersCandidate(r, candidateFromMessage(m)):
 		return false
@@ -138,7 +138,7 @@ func (e *earlyElection) shouldPassMessage(r *Replica, m *raftpb.Message) bool {
 // early election, in place of the candidate that it has supported so far.
 func (e *earlyElection) prefersCandidate(r *Replica, c electionCandidate) bool {
 	s := e.supportedCandidate
-	if e.remainingSupportTicks <= 0 || c.id == s.id {
+	if e.candidateSupportTicksLeft <= 0 || c.id == s.id {
 		return true
 	}
 	if n := cmp.Or(cmp.Compare(c.logTerm, s.logTerm), cmp.Compare(c.logIndex, s.logIndex)); n != 0 {
@@ -148,13 +148,13 @@ func (e *earlyElection) prefersCandidate(r *Replica, c electionCandidate) bool {
 }
 
 func (e *earlyElection) supportCandidate(r *Replica, c electionCandidate) {
-	e.supportedCandidate, e.remainingSupportTicks = c, campaignWindowTicks
+	e.supportedCandidate, e.candidateSupportTicksLeft = c, campaignTimeoutTicks
 	e.postponeCampaign(r)
 }
 
 // postponeCampaign delays this member's next campaign, to give another candidate time to win.
 func (e *earlyElection) postponeCampaign(r *Replica) {
-	e.ticksUntilCampaign = campaignWindowTicks + e.campaignRank(r.memberID)
+	e.ticksUntilCampaign = campaignTimeoutTicks + e.campaignRank(r.memberID)
 }
 
 // observeOutgoingMessage updates the early election's state from a vote or pre-vote message that this member

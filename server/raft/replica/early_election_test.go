@@ -37,7 +37,7 @@ func TestEarlyElection(t *testing.T) {
 	for tick := 1; tick < 10; tick++ {
 		r.Tick()
 		want := 0
-		if tick == 1 || tick == 1+campaignWindowTicks+1 || tick == 1+2*(campaignWindowTicks+1) {
+		if tick == 1 || tick == 1+campaignTimeoutTicks+1 || tick == 1+2*(campaignTimeoutTicks+1) {
 			want = 3
 		}
 		if n := asks(); n != want {
@@ -214,7 +214,7 @@ func TestEarlyElectionWithSlowDisks(t *testing.T) {
 	exitProcess(t, three, 1)
 	exitProcess(t, two, 1)
 	g.settle()
-	g.tick(campaignWindowTicks)
+	g.tick(campaignTimeoutTicks)
 	g.resumeDisk(three)
 	if !two.Status().IsLeader() {
 		t.Error("member 2 does not lead once it has a vote")

@@ -144,14 +144,14 @@ type entryBuilder struct {
 	sizeBytes int
 }
 
-// maxReusedCommands is the largest capacity at which an entryBuilder's slices are reused for the next entry.
-const maxReusedCommands = 1024
+// maxReusedCommandSliceCap is the largest capacity at which an entryBuilder's slices are reused for the next entry.
+const maxReusedCommandSliceCap = 1024
 
 // reset empties the builder.
 func (e *entryBuilder) reset() {
 	clear(e.commands)
 	clear(e.waiters)
-	if e.commands, e.waiters, e.sizeBytes = e.commands[:0], e.waiters[:0], 0; cap(e.commands) > maxReusedCommands {
+	if e.commands, e.waiters, e.sizeBytes = e.commands[:0], e.waiters[:0], 0; cap(e.commands) > maxReusedCommandSliceCap {
 		*e = entryBuilder{}
 	}
 }

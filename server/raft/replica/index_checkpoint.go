@@ -70,10 +70,10 @@ func (e *Engines) WriteCheckpoint(write func(io.WriterAt) error) error {
 	return c.Commit()
 }
 
-// RemoveCheckpointIfFull frees space for an engine flush, and should be called before one. If the volume is
+// RemoveCheckpointIfDiskFull frees space for an engine flush, and should be called before one. If the volume is
 // short of space, it removes the current engine's index checkpoint and returns ErrNoCheckpointSpace, which
 // tells the caller not to write a new checkpoint either.
-func (e *Engines) RemoveCheckpointIfFull() error {
+func (e *Engines) RemoveCheckpointIfDiskFull() error {
 	if e.HasCheckpointSpace == nil || e.HasCheckpointSpace() {
 		return nil
 	}

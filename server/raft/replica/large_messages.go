@@ -22,16 +22,16 @@ func (r *Replica) HandlePartialMessage(from uint64) error {
 		m.Type = raftpb.MsgApp.Enum()
 	case isTracked:
 		// This member is the leader, since only a leader tracks the progress of peers.
-		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(ignoredRejectionIndex(progress))
+		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(staleRejectionIndex(progress))
 	default:
 		return nil
 	}
 	return r.Step(m)
 }
 
-// ignoredRejectionIndex returns an index to put into a rejecting MsgAppResp so that Raft treats the rejection
+// staleRejectionIndex returns an index to put into a rejecting MsgAppResp so that Raft treats the rejection
 // as stale and ignores it. p is the leader's record of the follower's progress.
-func ignoredRejectionIndex(p tracker.Progress) uint64 {
+func staleRejectionIndex(p tracker.Progress) uint64 {
 	if p.State == tracker.StateReplicate {
 		return 0 // Raft ignores a rejection at or below the follower's match index
 	}

@@ -24,9 +24,9 @@ type leaderDisconnect struct {
 	// term is the Raft term when the connection closed, and nextProposalSeq is the sequence number of the
 	// first proposal made after that.
 	term, nextProposalSeq uint64
-	// detectorTick is the tick at which the connection to the leader closed, as counted by
+	// disconnectedAtTick is the tick at which the connection to the leader closed, as counted by
 	// lostProposalDetector.elapsedTicks.
-	detectorTick int
+	disconnectedAtTick int
 }
 
 // lostProposalDetector times out the forwarded proposals that may have been lost when the connection to the
@@ -51,10 +51,10 @@ type formerLeader struct {
 func (p *ProposalTracker) markInFlightAsPossiblyLost(term, endSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	d := &leaderDisconnect{term: term, nextProposalSeq: p.nextSeq, detectorTick: p.lossDetector.elapsedTicks}
+	d := &leaderDisconnect{term: term, nextProposalSeq: p.nextSeq, disconnectedAtTick: p.lossDetector.elapsedTicks}
 	for _, e := range p.inflightEntriesBySeq {
-		if e.firstSeq < endSeq && e.logIndex == 0 && e.possiblyLostSince == nil {
-			e.possiblyLostSince = d
+		if e.firstSeq < endSeq && e.logIndex == 0 && e.disconnectWhileInFlight == nil {
+			e.disconnectWhileInFlight = d
 			p.lossDetector.hasPossiblyLostProposals.Store(true)
 		}
 	}
@@ -66,7 +66,7 @@ func (p *ProposalTracker) markUnsent(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.inflightEntriesBySeq[firstSeq]; e != nil {
-		e.possiblyLostSince = nil
+		e.disconnectWhileInFlight = nil
 	}
 }
 
@@ -82,7 +82,7 @@ func (p *ProposalTracker) observeAppend(entries ...*raftpb.Entry) {
 			newestSeq = max(newestSeq, firstSeq)
 			p.mu.Lock()
 			if e := p.inflightEntriesBySeq[firstSeq]; e != nil {
-				e.logIndex, e.possiblyLostSince = entry.GetIndex(), nil
+				e.logIndex, e.disconnectWhileInFlight = entry.GetIndex(), nil
 			}
 			p.mu.Unlock()
 		}
@@ -105,7 +105,7 @@ func (p *ProposalTracker) tick() {
 	p.mu.Lock()
 	p.lossDetector.elapsedTicks++
 	lost := p.finishLostProposals(func(d *leaderDisconnect) bool {
-		return p.lossDetector.elapsedTicks-d.detectorTick > lostProposalTimeoutTicks
+		return p.lossDetector.elapsedTicks-d.disconnectedAtTick > lostProposalTimeoutTicks
 	})
 	p.mu.Unlock()
 	deliverReplies(lost, connectionLostReply)
@@ -124,8 +124,8 @@ func (p *ProposalTracker) finishLostProposals(isLost func(*leaderDisconnect) boo
 	anyInDoubt := false
 	for seq, e := range p.inflightEntriesBySeq {
 		switch {
-		case e.possiblyLostSince == nil:
-		case isLost(e.possiblyLostSince):
+		case e.disconnectWhileInFlight == nil:
+		case isLost(e.disconnectWhileInFlight):
 			lost = append(lost, seq)
 		default:
 			anyInDoubt = true

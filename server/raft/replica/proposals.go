@@ -41,9 +41,9 @@ type pendingEntry struct {
 	// logIndex is the entry's index in this member's log, or 0 if it has not been appended there.
 	// requeueOverwrittenEntries uses it to detect that a new leader overwrote the entry.
 	logIndex uint64
-	// possiblyLostSince is non-nil if the connection to the leader closed while the entry was being
+	// disconnectWhileInFlight is non-nil if the connection to the leader closed while the entry was being
 	// forwarded, so that the entry may have been lost.
-	possiblyLostSince *leaderDisconnect
+	disconnectWhileInFlight *leaderDisconnect
 }
 
 // ProposalTracker tracks this member's proposals from Add until their reply. Each proposed entry carries the
@@ -92,7 +92,7 @@ func NewProposalTracker(origin state.ProposerID) *ProposalTracker {
 // Add queues a command to be proposed, and returns the waiter that will receive the reply. The caller must
 // then wake the raft goroutine.
 func (p *ProposalTracker) Add(c state.Command) (*ProposalWaiter, error) {
-	return p.addWithChannel(&ProposalWaiter{command: c})
+	return p.addWithReplyChannel(&ProposalWaiter{command: c})
 }
 
 // AddAsync queues a command whose reply is delivered to receiver, unless Abandon is called first. The caller
@@ -107,10 +107,10 @@ func (p *ProposalTracker) AddAsync(w *ProposalWaiter, c state.Command, receiver 
 
 // AddMemberChange queues a membership change.
 func (p *ProposalTracker) AddMemberChange(c state.MemberChange) (*ProposalWaiter, error) {
-	return p.addWithChannel(&ProposalWaiter{memberChange: &c})
+	return p.addWithReplyChannel(&ProposalWaiter{memberChange: &c})
 }
 
-func (p *ProposalTracker) addWithChannel(w *ProposalWaiter) (*ProposalWaiter, error) {
+func (p *ProposalTracker) addWithReplyChannel(w *ProposalWaiter) (*ProposalWaiter, error) {
 	w.replyCh = make(replyChan, 1)
 	w.receiver = w.replyCh
 	if err := p.add(w); err != nil {
@@ -365,10 +365,10 @@ func (p *ProposalTracker) requeueOverwrittenEntries(applied uint64) bool {
 	return len(overwritten) > 0
 }
 
-// clearEntryIndexes forgets the log indexes of the pending entries after a snapshot has replaced the log. It
+// resetPendingLogIndexes forgets the log indexes of the pending entries after a snapshot has replaced the log. It
 // is then unknown whether these entries were committed, so they must not be proposed again, and their waiters
 // are left to time out.
-func (p *ProposalTracker) clearEntryIndexes() {
+func (p *ProposalTracker) resetPendingLogIndexes() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, e := range p.inflightEntriesBySeq {

@@ -99,7 +99,7 @@ func TestProposalsSuperseded(t *testing.T) {
 		t.Fatalf("proposed again: %v, %v", cmds, err)
 	}
 	p.observeAppend(entryWith(data, 12))
-	p.clearEntryIndexes()
+	p.resetPendingLogIndexes()
 	if p.requeueOverwrittenEntries(100) {
 		t.Fatal("after a snapshot an entry's fate is unknown, so it must not be proposed again")
 	}

@@ -62,12 +62,12 @@ type Replica struct {
 	// pendingConfChangeCount counts the apply batches that were returned by Ready, contain a membership
 	// change, and are not applied yet.
 	pendingConfChangeCount int
-	// mayProposeDuringAppend lets the leader propose queued commands although a WAL append is pending, so
+	// mayProposeWhileAppendPending lets the leader propose queued commands although a WAL append is pending, so
 	// that a steady stream of appends cannot starve them. It is set when an append with entries completes
 	// while another is pending, and cleared when the leader proposes commands.
-	mayProposeDuringAppend bool
-	diskStallDetector      diskStallDetector
-	applyStallDetector     applyStallDetector
+	mayProposeWhileAppendPending bool
+	diskStallDetector            diskStallDetector
+	applyStallDetector           applyStallDetector
 	// committedTerm is the highest term of any committed entry seen so far.
 	committedTerm uint64
 	// appliedTerm is the term of the last applied entry, and lastConfChangeIndex is the index of the last
@@ -179,7 +179,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 			return err
 		}
 	}
-	if !r.earlyElection.shouldPassMessage(r, m) {
+	if !r.earlyElection.shouldPassMessageToRaft(r, m) {
 		return nil
 	}
 	if r.storage.detectLostEntries(m) {
@@ -190,7 +190,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		// change on top of the snapshot's membership. The leader will resend the snapshot.
 		return nil
 	}
-	err := r.rawNode.Step(r.favorLastRemainingVoter(m))
+	err := r.rawNode.Step(r.forceVoteForLastVoter(m))
 	if errors.Is(err, raft.ErrProposalDropped) && m.GetType() == raftpb.MsgProp {
 		r.proposalRetries.addDroppedEntries(r.Proposals, m.GetEntries())
 		return nil
@@ -237,17 +237,17 @@ func (r *Replica) Campaign() error { return r.rawNode.Campaign() }
 
 // Ready proposes the queued commands, and returns the next batch of WAL appends, committed entries and
 // messages from Raft. It returns false if there is nothing to do.
-func (r *Replica) Ready() (ReadyWork, bool) {
+func (r *Replica) Ready() (ReadyBatch, bool) {
 	firstSeq := r.Proposals.nextSeq
 	r.submitQueuedRequests()
 	if !r.rawNode.HasReady() {
-		return ReadyWork{}, false
+		return ReadyBatch{}, false
 	}
 	rd := r.rawNode.Ready()
 	if rd.SoftState != nil {
 		r.updateSoftState(*rd.SoftState, firstSeq)
 	}
-	var w ReadyWork
+	var w ReadyBatch
 	var votes []*raftpb.Message
 	for _, m := range rd.Messages {
 		if m.GetType() == raftpb.MsgPreVote && r.diskStallDetector.isStalled() {
@@ -262,14 +262,14 @@ func (r *Replica) Ready() (ReadyWork, bool) {
 		case m.GetType() == raftpb.MsgVote:
 			votes = append(votes, m)
 		case m.GetType() == raftpb.MsgHeartbeatResp:
-			r.attachAppliedIndex(m)
+			r.addAppliedIndexToHeartbeatResp(m)
 			w.Messages = append(w.Messages, m)
 		default:
 			w.Messages = append(w.Messages, m)
 		}
 	}
-	r.delayVoteRequests(&w, votes)
-	r.delayMemberChange(&w)
+	r.delayVoteRequestsUntilDurable(&w, votes)
+	r.delayConfChangeUntilDurable(&w)
 	r.publishStatus()
 	for _, rs := range rd.ReadStates {
 		r.Reads.confirmRound(rs.RequestCtx, rs.Index)
@@ -278,9 +278,9 @@ func (r *Replica) Ready() (ReadyWork, bool) {
 	return w, true
 }
 
-// ensureAppend makes sure that w includes a WAL append, by adding one with the current hard state if it has
+// ensureWALAppend makes sure that w includes a WAL append, by adding one with the current hard state if it has
 // none.
-func (r *Replica) ensureAppend(w *ReadyWork) {
+func (r *Replica) ensureWALAppend(w *ReadyBatch) {
 	if w.Append == nil {
 		w.Append = &AppendBatch{termOrVoteChanged: true, WALWrite: wal.Write{GroupID: r.groupID, HardState: proto.CloneOf(r.rawNode.BasicStatus().HardState)}}
 		r.pendingAppendCount++
@@ -303,8 +303,8 @@ func (r *Replica) submitQueuedRequests() {
 func (r *Replica) proposeCommands() {
 	// On the leader, commands stay queued while a WAL append is pending, and are then batched into one entry.
 	// This gives group commit without a timer. Proposals forwarded by other members may keep appends pending
-	// indefinitely, so mayProposeDuringAppend ends the wait as soon as one append has completed.
-	for (r.pendingAppendCount == 0 || r.mayProposeDuringAppend || !r.isLeader) && !r.proposalRetries.sentProbeThisTick {
+	// indefinitely, so mayProposeWhileAppendPending ends the wait as soon as one append has completed.
+	for (r.pendingAppendCount == 0 || r.mayProposeWhileAppendPending || !r.isLeader) && !r.proposalRetries.sentProbeThisTick {
 		data, seq := r.Proposals.buildNextEntry()
 		if data == nil {
 			break
@@ -314,7 +314,7 @@ func (r *Replica) proposeCommands() {
 			break
 		}
 		if r.isLeader {
-			r.mayProposeDuringAppend = false
+			r.mayProposeWhileAppendPending = false
 			break // propose one entry at a time, so that further commands are batched while it is written to the WAL
 		}
 		r.proposalRetries.sentProbeThisTick = r.proposalRetries.isLeaderUnreachable
@@ -332,9 +332,9 @@ func (r *Replica) requestReadIndex(retry bool) {
 	}
 }
 
-// awaitsFirstCommit reports whether this member is the leader but has not yet committed an entry in its term.
+// isAwaitingFirstCommitInTerm reports whether this member is the leader but has not yet committed an entry in its term.
 // Until it has, its commit index may not cover all acknowledged writes.
-func (r *Replica) awaitsFirstCommit() bool {
+func (r *Replica) isAwaitingFirstCommitInTerm() bool {
 	s := r.rawNode.BasicStatus()
 	return s.RaftState == raft.StateLeader && r.committedTerm != s.GetTerm()
 }
@@ -343,7 +343,7 @@ func (r *Replica) awaitsFirstCommit() bool {
 // acknowledged writes. A leader that is the only voter does so after a restart, before the first commit of
 // its term. With more voters, Raft itself delays reads until that commit.
 func (r *Replica) isReadIndexUnsafe() bool {
-	if !r.awaitsFirstCommit() {
+	if !r.isAwaitingFirstCommitInTerm() {
 		return false
 	}
 	voters := 0
@@ -426,7 +426,7 @@ func (r *Replica) newApplyBatch(m *raftpb.Message) *ApplyBatch {
 // waiting for it.
 func (r *Replica) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
 	r.pendingAppendCount--
-	r.mayProposeDuringAppend = r.pendingAppendCount > 0 && (r.mayProposeDuringAppend || len(a.WALWrite.Entries) > 0)
+	r.mayProposeWhileAppendPending = r.pendingAppendCount > 0 && (r.mayProposeWhileAppendPending || len(a.WALWrite.Entries) > 0)
 	r.diskStallDetector.ticksSinceLastAppend = 0
 	var out []*raftpb.Message
 	for _, m := range a.messagesAfterSync {
@@ -506,7 +506,7 @@ func (r *Replica) publishStatus() {
 	// The voter count comes from Raft's configuration, not from the state machine, because Raft's
 	// configuration determines which entries are committed.
 	r.isSoleVoter = voters == 1
-	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.awaitsFirstCommit() && bs.RaftState == raft.StateLeader, bs.GetCommit())
+	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.isAwaitingFirstCommitInTerm() && bs.RaftState == raft.StateLeader, bs.GetCommit())
 }
 
 func formatMemberID(id uint64) string { return fmt.Sprintf("%x", id) }

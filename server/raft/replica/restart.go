@@ -13,10 +13,10 @@ const (
 	// graceful shutdown has only a few seconds.
 	maxShutdownFlushBytes = 1 << 30
 	// PrepareRestart skips the flush and keeps the existing index checkpoint if the next startup would have
-	// little of the log to replay: at most negligibleReplayBytes, or at most 1/replayToFlushSizeDivisor of
+	// little of the log to replay: at most negligibleReplayBytes, or at most 1/minReplaySizeFlushDivisor of
 	// the bytes that the flush would write.
-	negligibleReplayBytes    = 1 << 20
-	replayToFlushSizeDivisor = 8
+	negligibleReplayBytes     = 1 << 20
+	minReplaySizeFlushDivisor = 8
 )
 
 // Log is the subset of wal.Log that GroupLog and PrepareRestart use.
@@ -45,7 +45,7 @@ func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64,
 	durable, worthFlushing := flushed, isWorthFlushing(group, m, flushed)
 	var checkpointErr error
 	if worthFlushing {
-		if checkpointErr = engines.RemoveCheckpointIfFull(); checkpointErr != nil && !errors.Is(checkpointErr, ErrNoCheckpointSpace) {
+		if checkpointErr = engines.RemoveCheckpointIfDiskFull(); checkpointErr != nil && !errors.Is(checkpointErr, ErrNoCheckpointSpace) {
 			return checkpointErr
 		}
 		var err error
@@ -71,7 +71,7 @@ func isWorthFlushing(log *wal.Group, m *state.Machine, flushed uint64) bool {
 	case applied == 0, applied == m.CheckpointAppliedIndex(), cost > maxShutdownFlushBytes:
 		return false
 	case flushed == m.CheckpointAppliedIndex():
-		return unflushed > max(negligibleReplayBytes, cost/replayToFlushSizeDivisor)
+		return unflushed > max(negligibleReplayBytes, cost/minReplaySizeFlushDivisor)
 	}
 	return true
 }

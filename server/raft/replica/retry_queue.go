@@ -14,24 +14,24 @@ import (
 type proposalRetryQueue struct {
 	electionTicks int
 	currentTick   int
-	// ownEntrySeqs identifies the dropped entries that this member proposed, each by the sequence number of
+	// localProposalSeqs identifies the dropped entries that this member proposed, each by the sequence number of
 	// its first command. They are requeued on the next tick, since the leader is unlikely to be reachable
 	// sooner.
-	ownEntrySeqs []uint64
+	localProposalSeqs []uint64
 	// isLeaderUnreachable is true if entries could not be sent to the current leader. This member then
 	// proposes only one entry per tick, as a probe, until a send succeeds. sentProbeThisTick is true if the
 	// current tick's probe has already been proposed.
 	isLeaderUnreachable, sentProbeThisTick bool
 	// forwardedEntries holds the dropped entries that other members had forwarded to this member, oldest
 	// first.
-	forwardedEntries []forwardedRetryEntry
+	forwardedEntries []droppedForwardedEntry
 	forwardedBytes   int
 	// pausedUntilTick is the tick before which this member proposes none of its own commands; see
 	// HandleProcessPause.
 	pausedUntilTick int
 }
 
-type forwardedRetryEntry struct {
+type droppedForwardedEntry struct {
 	*raftpb.Entry
 	// expiryTick is the tick at which the entry is discarded. The request then times out on the member that
 	// proposed it.
@@ -40,16 +40,16 @@ type forwardedRetryEntry struct {
 
 // forwardedEntryTTLElectionTimeouts is how long a proposal forwarded by another member is kept for a retry
 // after Raft has dropped it, in election timeouts.
-const retryExpiryElectionTimeouts = 2
+const forwardedEntryTTLElectionTimeouts = 2
 
 func (b *proposalRetryQueue) tick(p *ProposalTracker) {
 	b.currentTick++
-	if b.sentProbeThisTick && len(b.ownEntrySeqs) == 0 {
+	if b.sentProbeThisTick && len(b.localProposalSeqs) == 0 {
 		b.isLeaderUnreachable = false
 	}
 	b.sentProbeThisTick = false
-	p.requeueEntries(b.ownEntrySeqs)
-	b.ownEntrySeqs = nil
+	p.requeueEntries(b.localProposalSeqs)
+	b.localProposalSeqs = nil
 	for len(b.forwardedEntries) > 0 && b.forwardedEntries[0].expiryTick <= b.currentTick {
 		b.dropOldestEntry()
 	}
@@ -65,9 +65,9 @@ func (b *proposalRetryQueue) addDroppedEntries(p *ProposalTracker, entries []*ra
 	for _, e := range entries {
 		if seq, own := p.isOwnEntry(e); own {
 			p.markUnsent(seq)
-			b.ownEntrySeqs = append(b.ownEntrySeqs, seq)
+			b.localProposalSeqs = append(b.localProposalSeqs, seq)
 		} else if len(b.forwardedEntries) == 0 || b.forwardedBytes+len(e.GetData()) <= p.pendingBytesLimit {
-			b.forwardedEntries = append(b.forwardedEntries, forwardedRetryEntry{e, b.currentTick + retryExpiryElectionTimeouts*b.electionTicks})
+			b.forwardedEntries = append(b.forwardedEntries, droppedForwardedEntry{e, b.currentTick + forwardedEntryTTLElectionTimeouts*b.electionTicks})
 			b.forwardedBytes += len(e.GetData())
 		}
 	}
@@ -94,7 +94,7 @@ func (r *Replica) HandleUnsentProposal(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := r.Proposals.isOwnEntry(e); own {
 			r.Proposals.markUnsent(seq)
-			r.proposalRetries.ownEntrySeqs, r.proposalRetries.isLeaderUnreachable = append(r.proposalRetries.ownEntrySeqs, seq), true
+			r.proposalRetries.localProposalSeqs, r.proposalRetries.isLeaderUnreachable = append(r.proposalRetries.localProposalSeqs, seq), true
 		}
 	}
 }

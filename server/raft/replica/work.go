@@ -9,7 +9,7 @@ import (
 // ReadyBatch holds the work from one raft.Ready: a WAL append, committed entries to apply, and messages to
 // send. The driver passes Append to the WAL goroutine and Apply to the apply goroutine, each in order. It
 // sends Messages immediately, because everything they depend on is already durable.
-type ReadyWork struct {
+type ReadyBatch struct {
 	Messages []*raftpb.Message
 	Append   *AppendBatch
 	Apply    *ApplyBatch

@@ -82,7 +82,7 @@ func (l *Log) flushAndMarkSynced() error {
 			}
 		}
 	}
-	l.plannedRecords = append(l.plannedRecords, record{kind: recordSyncMark})
+	l.recordsToWrite = append(l.recordsToWrite, record{kind: recordSyncMark})
 	l.endsWithSyncMark = true
 	return l.commitAppend()
 }
@@ -106,7 +106,7 @@ func maxAppendBytes(writes []Write, smallRecords int) int64 {
 // append in a segment starts with a checkpoint record for each group, which holds the group's hard state and
 // index range.
 func (l *Log) beginAppend(sizeBytes int64) error {
-	l.plannedRecords = l.plannedRecords[:0]
+	l.recordsToWrite = l.recordsToWrite[:0]
 	// The last segment's file may be larger than the configured segment size. Use all of that file before
 	// creating a new one, because the volume may have no space for another file.
 	if t := l.tailSegment(); t.endOffset > segmentHeaderBytes && t.endOffset+sizeBytes > max(l.opts.SegmentSizeBytes, t.sizeBytes) {
@@ -121,7 +121,7 @@ func (l *Log) beginAppend(sizeBytes int64) error {
 	}
 	for _, g := range l.sortedGroups() {
 		if g.durableState != (groupLogState{}) {
-			l.plannedRecords = append(l.plannedRecords, g.durableState.newCheckpointRecord(g.id))
+			l.recordsToWrite = append(l.recordsToWrite, g.durableState.newCheckpointRecord(g.id))
 		}
 	}
 	return nil
@@ -183,7 +183,7 @@ func (l *Log) addRecord(g *Group, c record, withHard bool) error {
 	if err := g.durableState.applyRecord(&c); err != nil {
 		return err
 	}
-	l.plannedRecords = append(l.plannedRecords, c)
+	l.recordsToWrite = append(l.recordsToWrite, c)
 	return nil
 }
 
@@ -215,25 +215,25 @@ func countEntriesForRecord(entries []*raftpb.Entry) int {
 	return len(entries)
 }
 
-// commitAppend writes l.plannedRecords to the last segment, syncs the file, and then makes the records
+// commitAppend writes l.recordsToWrite to the last segment, syncs the file, and then makes the records
 // visible to readers.
 func (l *Log) commitAppend() error {
 	s := l.tailSegment()
 	l.encodeBuf = l.encodeBuf[:0]
-	for i := range l.plannedRecords {
-		last := i == len(l.plannedRecords)-1
-		l.encodeBuf = appendRecord(l.encodeBuf, s.endOffset, s.checksumSeed, l.nextAppendNumber, last, &l.plannedRecords[i])
+	for i := range l.recordsToWrite {
+		last := i == len(l.recordsToWrite)-1
+		l.encodeBuf = appendRecord(l.encodeBuf, s.endOffset, s.checksumSeed, l.nextAppendNumber, last, &l.recordsToWrite[i])
 	}
 	if err := l.writeAndSync(s, l.encodeBuf); err != nil {
 		return err
 	}
 	s.endOffset += int64(len(l.encodeBuf))
 	l.nextAppendNumber++
-	if cap(l.encodeBuf) > maxIdleBufferBytes {
+	if cap(l.encodeBuf) > maxReusedEncodeBufferBytes {
 		l.encodeBuf = nil
 	}
-	for i := range l.plannedRecords {
-		c := &l.plannedRecords[i]
+	for i := range l.recordsToWrite {
+		c := &l.recordsToWrite[i]
 		if c.kind == recordSyncMark || c.kind == recordCheckpoint {
 			continue
 		}
@@ -241,7 +241,7 @@ func (l *Log) commitAppend() error {
 			return fmt.Errorf("append to group %d: %w", c.groupID, err)
 		}
 	}
-	clear(l.plannedRecords)
+	clear(l.recordsToWrite)
 	if l.mayReclaimSegments && len(l.segments) > 1 {
 		return l.reclaimSegments()
 	}

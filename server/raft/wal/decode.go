@@ -96,9 +96,9 @@ func (d *payloadDecoder) readEntries(c *record) {
 	}
 }
 
-// entryAllocation holds a raftpb.Entry together with the values that its pointer fields point to, so that
+// entryWithFieldStorage holds a raftpb.Entry together with the values that its pointer fields point to, so that
 // decoding an entry needs only one allocation.
-type entryAllocation struct {
+type entryWithFieldStorage struct {
 	entry       raftpb.Entry
 	term, index uint64
 	entryType   raftpb.EntryType
@@ -116,7 +116,7 @@ func (d *payloadDecoder) readEntry(index uint64) *raftpb.Entry {
 		d.isMalformed = true
 		return nil
 	}
-	box := &entryAllocation{term: term, index: index, entryType: raftpb.EntryType(meta[0])}
+	box := &entryWithFieldStorage{term: term, index: index, entryType: raftpb.EntryType(meta[0])}
 	box.entry.Term, box.entry.Index = &box.term, &box.index
 	if hasType {
 		box.entry.Type = &box.entryType

@@ -97,9 +97,9 @@ const (
 )
 
 const (
-	flagLastInAppend = 1 << 0
-	flagHasHardState = 1 << 1
-	knownRecordFlags = flagLastInAppend | flagHasHardState
+	flagLastRecordInAppend = 1 << 0
+	flagHasHardState       = 1 << 1
+	knownRecordFlags       = flagLastRecordInAppend | flagHasHardState
 
 	entryFlagHasType = 1 << 0
 	entryFlagHasData = 1 << 1
@@ -190,7 +190,7 @@ func appendRecord(dst []byte, base int64, checksumSeed uint32, number uint64, la
 	start := len(dst)
 	flags := uint8(0)
 	if last {
-		flags |= flagLastInAppend
+		flags |= flagLastRecordInAppend
 	}
 	if c.hardState != nil {
 		flags |= flagHasHardState

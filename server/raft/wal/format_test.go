@@ -90,7 +90,7 @@ func FuzzDecodeRecord(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again := appendRecord(nil, 0, 0, h.appendNumber, h.flags&flagLastInAppend != 0, &c)
+		again := appendRecord(nil, 0, 0, h.appendNumber, h.flags&flagLastRecordInAppend != 0, &c)
 		if !bytes.Equal(again[4:recordHeaderBytes+len(payload)], b[4:recordHeaderBytes+len(payload)]) {
 			t.Fatalf("%x was decoded to %+v and encoded to %x", b, c, again)
 		}

@@ -106,7 +106,7 @@ func replaySegment(script []byte) (b []byte, small bool) {
 		b = appendRaw(b, recordType(kind), flags, GroupID(group), number, h.checksumEpoch, payload)
 		c, err := decodePayload(recordHeader{kind: recordType(kind), flags: flags}, payload, 0)
 		small = small && (err != nil || c.lastIndex < c.logPosition.Index+1<<16)
-		if flags&flagLastInAppend != 0 {
+		if flags&flagLastRecordInAppend != 0 {
 			number++
 		}
 	}

@@ -20,8 +20,8 @@ const (
 	defaultSegmentSizeBytes = 64 << 20
 	defaultEntryCacheBytes  = 4 << 20
 	minSegmentSizeBytes     = 4 << 10
-	// maxIdleBufferBytes is the capacity of the largest encoding buffer that is reused between appends.
-	maxIdleBufferBytes = 4 << 20
+	// maxReusedEncodeBufferBytes is the capacity of the largest encoding buffer that is reused between appends.
+	maxReusedEncodeBufferBytes = 4 << 20
 )
 
 var errClosed = errors.New("raft log is closed")
@@ -65,9 +65,9 @@ type Write struct {
 
 // Log is an open WAL.
 type Log struct {
-	opts      Options
-	epochSalt uint32
-	sizeBytes atomic.Int64
+	opts         Options
+	checksumSalt uint32
+	sizeBytes    atomic.Int64
 
 	mu         sync.Mutex // guards the next three fields; never held across I/O
 	groupsByID map[GroupID]*Group
@@ -80,13 +80,13 @@ type Log struct {
 
 	// The fields below are owned by the goroutine that runs Open, append or Close.
 
-	segments           []*segment // the segments in use, in order; the last one is written to
-	sparePaths         []string   // paths of reclaimed segment files that are kept for reuse
-	nextAppendNumber   uint64     // sequence number of the next append; the numbering continues across segments
-	endsWithSyncMark   bool       // true if everything is on disk, and the WAL ends with a synced marker record that says so
-	mayReclaimSegments bool       // true if compactions or resets may have made old segments unnecessary
-	encodeBuf          []byte
-	plannedRecords     []record
+	segments             []*segment // the segments in use, in order; the last one is written to
+	recycledSegmentPaths []string   // paths of reclaimed segment files that are kept for reuse
+	nextAppendNumber     uint64     // sequence number of the next append; the numbering continues across segments
+	endsWithSyncMark     bool       // true if everything is on disk, and the WAL ends with a synced marker record that says so
+	mayReclaimSegments   bool       // true if compactions or resets may have made old segments unnecessary
+	encodeBuf            []byte
+	recordsToWrite       []record
 }
 
 // Group returns a group's log, which is empty if the group is new.

@@ -91,7 +91,7 @@ func (l *Log) createEmpty() error {
 	if _, err := io.ReadFull(l.opts.SaltSource, salt[:]); err != nil {
 		return fmt.Errorf("generate a random checksum salt for the WAL: %w", err)
 	}
-	l.epochSalt = binary.LittleEndian.Uint32(salt[:])
+	l.checksumSalt = binary.LittleEndian.Uint32(salt[:])
 	if err := l.opts.FS.SyncDir(filepath.Dir(filepath.Clean(l.opts.Dir))); err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (l *Log) recoverSegments(seqs []uint64) error {
 	if err := r.repairTornTail(); err != nil {
 		return err
 	}
-	if err := r.resyncLastAppend(); err != nil {
+	if err := r.rewriteAndSyncLastAppend(); err != nil {
 		return err
 	}
 	if err := l.checkNoEntriesMissing(); err != nil {
@@ -161,14 +161,14 @@ func (l *Log) openSegment(seq uint64, first bool, prev *segmentReplayer) (*segme
 		return nil, fmt.Errorf("%s: offset 0: %w", s.path, err)
 	}
 	if first {
-		l.epochSalt, l.nextAppendNumber = uint32(h.checksumEpoch>>32), h.firstAppendNumber
+		l.checksumSalt, l.nextAppendNumber = uint32(h.checksumEpoch>>32), h.firstAppendNumber
 	}
 	if prev != nil && prev.endsWithSyncMark && h.firstAppendNumber == l.nextAppendNumber-1 {
 		// The previous segment ends with a sync mark (an empty record) that was never synced. The first
 		// append of this segment reused the mark's append number, so step the counter back.
 		l.nextAppendNumber--
 	}
-	if h.seq != seq || h.checksumEpoch != segmentEpoch(l.epochSalt, seq) {
+	if h.seq != seq || h.checksumEpoch != segmentEpoch(l.checksumSalt, seq) {
 		return nil, corruptionError(s.path, 0, "the segment belongs to another log or has a different sequence number (%d)", h.seq)
 	}
 	if h.firstAppendNumber != l.nextAppendNumber {

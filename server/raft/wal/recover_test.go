@@ -252,7 +252,7 @@ func TestForeignRecordsNeverReplay(t *testing.T) {
 			l := mustOpen(t, testOptions(d))
 			s := l.tailSegment()
 			c := record{kind: recordEntries, groupID: 1, entries: makeEntries(4, 1, 1, 10)}
-			epoch := segmentEpoch(l.epochSalt, s.seq+tt.seqOff)
+			epoch := segmentEpoch(l.checksumSalt, s.seq+tt.seqOff)
 			overwrite(t, d, s.path, s.endOffset, appendRecord(nil, s.endOffset, epochCRC(epoch), l.nextAppendNumber+tt.numberOff, true, &c))
 			l = mustOpen(t, testOptions(d))
 			if got := l.Group(1).LastIndex() == 4; got != tt.replayed {
@@ -305,7 +305,7 @@ func writeGolden(t *testing.T, dir string) {
 func TestUnknownFormat(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	b := segmentHeader{seq: 1, checksumEpoch: segmentEpoch(l.epochSalt, 1), firstAppendNumber: 1}.encode()
+	b := segmentHeader{seq: 1, checksumEpoch: segmentEpoch(l.checksumSalt, 1), firstAppendNumber: 1}.encode()
 	b[8] = formatVersion + 1
 	fixHeaderChecksum(b)
 	overwrite(t, d, l.tailSegment().path, 0, b)

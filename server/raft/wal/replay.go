@@ -74,7 +74,7 @@ func (r *segmentReplayer) readAppend() (end int64, complete bool, err error) {
 		}
 		r.pendingRecords = append(r.pendingRecords, c)
 		at += h.sizeBytes()
-		if h.flags&flagLastInAppend != 0 {
+		if h.flags&flagLastRecordInAppend != 0 {
 			return at, true, nil
 		}
 	}
@@ -188,10 +188,10 @@ func (r *segmentReplayer) zeroFileRange(from, to int64) error {
 	return nil
 }
 
-// resyncLastAppend rewrites the last complete append and syncs the segment, so that everything that was
+// rewriteAndSyncLastAppend rewrites the last complete append and syncs the segment, so that everything that was
 // recovered is durable. The rewrite is needed if the previous process exited because its fsync failed: the
 // append is then in the page cache but not on disk, and another fsync alone would not write it.
-func (r *segmentReplayer) resyncLastAppend() error {
+func (r *segmentReplayer) rewriteAndSyncLastAppend() error {
 	b, err := r.reader.readBytesAt(r.lastAppendOffset, int(r.seg.endOffset-r.lastAppendOffset))
 	if err != nil {
 		return err

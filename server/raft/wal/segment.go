@@ -16,12 +16,12 @@ const (
 	segmentNameDigits = 20
 	spareFilePrefix   = "spare-"
 
-	// maxSpareFiles is the maximum number of reclaimed segment files that are kept for reuse.
-	maxSpareFiles = 2
+	// maxRecycledSegmentFiles is the maximum number of reclaimed segment files that are kept for reuse.
+	maxRecycledSegmentFiles = 2
 	// Thresholds for Group.PinsSegments. A group pins segments if it still needs at least minPinnedSegments
 	// old ones but has few entries in them: less than its equal share of their size, divided by
-	// sparseGroupFillDivisor.
-	minPinnedSegments, sparseGroupFillDivisor = 2, 4
+	// pinnedSegmentUsageDivisor.
+	minPinnedSegments, pinnedSegmentUsageDivisor = 2, 4
 	// preallocateStepBytes is how many bytes of a new segment file are preallocated with zeros at a time. A
 	// larger value means that fewer fsyncs have to allocate disk blocks, but makes each of those fsyncs, and
 	// the first startup, slower.
@@ -83,7 +83,7 @@ func (l *Log) initSegmentFile(s *segment, firstAppend uint64) error {
 	if err := l.growSegment(s, segmentHeaderBytes); err != nil {
 		return err
 	}
-	h := segmentHeader{seq: s.seq, checksumEpoch: segmentEpoch(l.epochSalt, s.seq), firstAppendNumber: firstAppend}
+	h := segmentHeader{seq: s.seq, checksumEpoch: segmentEpoch(l.checksumSalt, s.seq), firstAppendNumber: firstAppend}
 	s.checksumSeed = epochCRC(h.checksumEpoch)
 	if _, err := s.file.WriteAt(h.encode(), 0); err != nil {
 		return err
@@ -100,13 +100,13 @@ func (l *Log) initSegmentFile(s *segment, firstAppend uint64) error {
 // openSpareFile sets s.file to a reclaimed segment file if there is one, and otherwise to a new file with a
 // temporary "spare-" name. It returns the file's path.
 func (l *Log) openSpareFile(s *segment) (name string, err error) {
-	if len(l.sparePaths) == 0 {
+	if len(l.recycledSegmentPaths) == 0 {
 		name = l.filePath(spareFileName(s.seq))
 		s.file, err = l.opts.FS.Create(name)
 		return name, err
 	}
-	name = l.sparePaths[0]
-	l.sparePaths = l.sparePaths[1:]
+	name = l.recycledSegmentPaths[0]
+	l.recycledSegmentPaths = l.recycledSegmentPaths[1:]
 	if s.file, err = l.opts.FS.Open(name); err != nil {
 		return name, err
 	}
@@ -162,7 +162,7 @@ func (l *Log) oldestNeededSegmentSeq() uint64 {
 		if g.firstNeededSegmentSeq != 0 {
 			oldest, pinned = min(oldest, g.firstNeededSegmentSeq), last-g.firstNeededSegmentSeq
 		}
-		sparse := g.EntryBytesAfter(0) < int64(pinned)*l.opts.SegmentSizeBytes/int64(sparseGroupFillDivisor*len(groups))
+		sparse := g.EntryBytesAfter(0) < int64(pinned)*l.opts.SegmentSizeBytes/int64(pinnedSegmentUsageDivisor*len(groups))
 		g.pinsSegments.Store(pinned >= minPinnedSegments && sparse)
 	}
 	return oldest
@@ -178,7 +178,7 @@ func (l *Log) recycleSegment(s *segment) error {
 	if err := s.file.Close(); err != nil {
 		return err
 	}
-	if len(l.sparePaths) >= maxSpareFiles || s.sizeBytes > l.opts.SegmentSizeBytes {
+	if len(l.recycledSegmentPaths) >= maxRecycledSegmentFiles || s.sizeBytes > l.opts.SegmentSizeBytes {
 		if err := l.opts.FS.Remove(s.path); err != nil {
 			return err
 		}
@@ -188,7 +188,7 @@ func (l *Log) recycleSegment(s *segment) error {
 	if err := l.opts.FS.Rename(s.path, spare); err != nil {
 		return err
 	}
-	l.sparePaths = append(l.sparePaths, spare)
+	l.recycledSegmentPaths = append(l.recycledSegmentPaths, spare)
 	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 

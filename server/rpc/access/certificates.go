@@ -25,9 +25,9 @@ type CATracker struct {
 	// isInMemberCABundle reports whether a CA is in the member's client CA bundle. If the function is nil,
 	// the bundle is treated as empty.
 	isInMemberCABundle func(*x509.Certificate) bool
-	// keyspaceCADERSet holds the DER encoding of every CA that any keyspace has ever used for a handshake. The map
+	// rawKeyspaceCACerts holds the DER encoding of every CA that any keyspace has ever used for a handshake. The map
 	// is copy-on-write, and nil if there is no such CA.
-	keyspaceCADERSet atomic.Pointer[map[string]bool]
+	rawKeyspaceCACerts atomic.Pointer[map[string]bool]
 }
 
 // NewCATracker returns a tracker that has seen no keyspace CAs yet. isTrusted reports whether a CA is in the
@@ -40,16 +40,16 @@ func NewCATracker(isTrusted func(*x509.Certificate) bool) *CATracker {
 // used in a TLS handshake.
 func (a *CATracker) recordKeyspaceCAs(cas map[string]bool) {
 	for !a.hasRecordedAllCAs(cas) {
-		old, all := a.keyspaceCADERSet.Load(), maps.Clone(cas)
+		old, all := a.rawKeyspaceCACerts.Load(), maps.Clone(cas)
 		if old != nil {
 			maps.Copy(all, *old)
 		}
-		a.keyspaceCADERSet.CompareAndSwap(old, &all)
+		a.rawKeyspaceCACerts.CompareAndSwap(old, &all)
 	}
 }
 
 func (a *CATracker) hasRecordedAllCAs(cas map[string]bool) bool {
-	known := a.keyspaceCADERSet.Load()
+	known := a.rawKeyspaceCACerts.Load()
 	for ca := range cas {
 		if known == nil || !(*known)[ca] {
 			return false
@@ -61,8 +61,8 @@ func (a *CATracker) hasRecordedAllCAs(cas map[string]bool) bool {
 // ClientCAs returns the CA pool for TLS handshakes with this keyspace, or nil if the member's own bundle
 // applies.
 func (r *Policy) ClientCAs() *x509.CertPool {
-	if r.clientCADERSet != nil {
-		r.caTracker.recordKeyspaceCAs(r.clientCADERSet)
+	if r.rawClientCACerts != nil {
+		r.caTracker.recordKeyspaceCAs(r.rawClientCACerts)
 	}
 	return r.clientCAPool
 }
@@ -71,14 +71,14 @@ func (r *Policy) ClientCAs() *x509.CertPool {
 // error is ErrReconnectRequired if a new connection could be accepted.
 func (r *Policy) CheckClientCertificate(s *tls.ConnectionState) error {
 	switch {
-	case s == nil && r.clientCADERSet != nil:
+	case s == nil && r.rawClientCACerts != nil:
 		return errNoClientCertificate
-	case s == nil, r.clientCADERSet == nil && len(s.VerifiedChains) == 0:
+	case s == nil, r.rawClientCACerts == nil && len(s.VerifiedChains) == 0:
 		return nil
 	}
 	for _, chain := range s.VerifiedChains {
 		root := chain[len(chain)-1]
-		if r.clientCADERSet[string(root.Raw)] || r.clientCADERSet == nil && r.isMemberCA(root) {
+		if r.rawClientCACerts[string(root.Raw)] || r.rawClientCACerts == nil && r.isInMemberBundle(root) {
 			return nil
 		}
 	}
@@ -89,18 +89,18 @@ func (r *Policy) CheckClientCertificate(s *tls.ConnectionState) error {
 // member's client CA bundle rather than only in a keyspace's. If no keyspace has ever used root, the
 // handshake must have used the member's bundle. Otherwise that bundle is searched, because both bundles may
 // contain the same CA.
-func (r *Policy) isMemberCA(root *x509.Certificate) bool {
-	if known := r.caTracker.keyspaceCADERSet.Load(); known == nil || !(*known)[string(root.Raw)] {
+func (r *Policy) isInMemberBundle(root *x509.Certificate) bool {
+	if known := r.caTracker.rawKeyspaceCACerts.Load(); known == nil || !(*known)[string(root.Raw)] {
 		return true
 	}
-	if v := r.lastMemberCADER.Load(); v != nil && *v == string(root.Raw) {
+	if v := r.cachedMemberCACert.Load(); v != nil && *v == string(root.Raw) {
 		return true
 	}
 	if r.caTracker.isInMemberCABundle == nil || !r.caTracker.isInMemberCABundle(root) {
 		return false
 	}
 	raw := string(root.Raw)
-	r.lastMemberCADER.Store(&raw)
+	r.cachedMemberCACert.Store(&raw)
 	return true
 }
 

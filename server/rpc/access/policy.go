@@ -52,10 +52,10 @@ type Policy struct {
 	caTracker *CATracker
 	// clientCAPool holds the keyspace's own client CAs. It is nil if the member's CA bundle applies.
 	clientCAPool *x509.CertPool
-	// clientCADERSet holds the DER encodings of the CAs in clientCAPool, and is nil if clientCAPool is.
-	clientCADERSet map[string]bool
-	// lastMemberCADER caches the DER encoding of the last CA that was found in the member's client CA bundle.
-	lastMemberCADER atomic.Pointer[string]
+	// rawClientCACerts holds the DER encodings of the CAs in clientCAPool, and is nil if clientCAPool is.
+	rawClientCACerts map[string]bool
+	// cachedMemberCACert caches the DER encoding of the last CA that was found in the member's client CA bundle.
+	cachedMemberCACert atomic.Pointer[string]
 }
 
 // NewPolicy creates the Policy of a keyspace. tracker is shared by all keyspaces.
@@ -70,12 +70,12 @@ func NewPolicy(info *state.KeyspaceInfo, membersQuota int64, tracker *CATracker)
 		r.responseSizeLimiter = rate.NewLimiter(rate.Limit(n), int(min(n, math.MaxInt32)*responseBurstSeconds))
 	}
 	if len(r.ClientCA) > 0 {
-		r.clientCAPool, r.clientCADERSet = x509.NewCertPool(), map[string]bool{}
+		r.clientCAPool, r.rawClientCACerts = x509.NewCertPool(), map[string]bool{}
 		// The error is ignored, because the bundle was validated when it was set.
 		certs, _ := ParseCertificates(r.ClientCA)
 		for _, c := range certs {
 			r.clientCAPool.AddCert(c)
-			r.clientCADERSet[string(c.Raw)] = true
+			r.rawClientCACerts[string(c.Raw)] = true
 		}
 	}
 	return r

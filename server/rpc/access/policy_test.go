@@ -73,7 +73,7 @@ func TestKnownCAsDoNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 	if !all.hasRecordedAllCAs(a) || !all.hasRecordedAllCAs(b) {
-		t.Errorf("known: %v", *all.keyspaceCADERSet.Load())
+		t.Errorf("known: %v", *all.rawKeyspaceCACerts.Load())
 	}
 }
 

@@ -27,10 +27,10 @@ import (
 // importCPUShare is the fraction of one core that an import may use while other requests are being served.
 const importCPUShare = 0.1
 
-// catalogCheckInterval is how often a running import verifies that this member can still reach the Raft
+// leaderCheckInterval is how often a running import verifies that this member can still reach the Raft
 // leader. If it cannot, the import fails early, before the leader concludes that the import was abandoned and
 // deletes the keyspace.
-const catalogCheckInterval = time.Minute
+const leaderCheckInterval = time.Minute
 
 // importCleanupTimeout limits the time spent removing a failed import.
 const importCleanupTimeout = 10 * time.Second
@@ -39,7 +39,7 @@ const importCleanupTimeout = 10 * time.Second
 // contents in small batches, so that other writes are not delayed for long.
 func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
 	// The upload can take longer than the caller's token is valid.
-	ctx := s.opts.DefaultServer.WithCallerCache(stream.Context())
+	ctx := s.opts.DefaultServer.WithIdentityCache(stream.Context())
 	if err := s.authorizeImport(ctx); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 			return err
 		}
 		defer end()
-		stream = &deadlineImportStream{importStream: stream, startedAt: time.Now()}
+		stream = &importStreamWithTimeout{importStream: stream, startedAt: time.Now()}
 	}
 	first, err := stream.Recv()
 	if err != nil {
@@ -122,11 +122,11 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 	if err == nil || k == nil {
 		return file.MissingLeaseKeyCount(), err
 	}
-	abandonErr := s.abandonImport(ctx, k, r.Restore)
+	abandonErr := s.cleanUpFailedImport(ctx, k, r.Restore)
 	// NotFound usually means that the cluster aborted the import and deleted the incomplete keyspace. The
 	// exception is a restore whose original keyspace was deleted too.
 	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.FindKeyspace(r.Name) != nil) {
-		return 0, errKeyspaceCopyAborted
+		return 0, errImportAborted
 	}
 	if abandonErr != nil {
 		return 0, status.Errorf(status.Code(err), "%s; %s", status.Convert(err).Message(), unknownImportOutcomeHint(r.Restore))
@@ -134,7 +134,7 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 	return 0, err
 }
 
-var errKeyspaceCopyAborted = status.Error(codes.Aborted,
+var errImportAborted = status.Error(codes.Aborted,
 	"the cluster aborted the copy of the keyspace, usually because a member is out of space; see the members' logs for the cause")
 
 // unknownImportOutcomeHint returns the advice to add to an error if it is unknown whether an import or
@@ -262,7 +262,7 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 	// the import slows down only for other clients' requests.
 	ownActivity := uint64(0)
 	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
-	lastCatalogCheck := time.Now()
+	lastLeaderCheck := time.Now()
 	// Read the settings from the cluster-wide keyspace catalog, because the Raft group that holds the
 	// keyspace's data may not store them.
 	settings := s.opts.Catalog.CatalogEntry(k).Settings
@@ -294,11 +294,11 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 		if s.opts.Backend.Status().AppliedIndex > before {
 			ownActivity++
 		}
-		if time.Since(lastCatalogCheck) > catalogCheckInterval {
+		if time.Since(lastLeaderCheck) > leaderCheckInterval {
 			if err := s.opts.Catalog.AwaitKeyspace(ctx, k.Info().Name); err != nil {
 				return err
 			}
-			lastCatalogCheck = time.Now()
+			lastLeaderCheck = time.Now()
 		}
 		return pacer.Pause(ctx)
 	})
@@ -352,9 +352,9 @@ func (s *KeyspacesServer) proposeImportStep(ctx context.Context, k *state.Keyspa
 	return nil
 }
 
-// abandonImport deletes the keyspace of a failed import so that the client can retry immediately. If that fails,
+// cleanUpFailedImport deletes the keyspace of a failed import so that the client can retry immediately. If that fails,
 // the cluster deletes the incomplete keyspace later (see KeyspaceCatalog.BeginImport).
-func (s *KeyspacesServer) abandonImport(ctx context.Context, k *state.Keyspace, restore bool) error {
+func (s *KeyspacesServer) cleanUpFailedImport(ctx context.Context, k *state.Keyspace, restore bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), importCleanupTimeout)
 	defer cancel()
 	if restore { // do not call DeleteKeyspace: if the restore completed despite the error, k is now the live keyspace

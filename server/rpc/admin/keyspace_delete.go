@@ -75,7 +75,7 @@ func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceU
 	switch {
 	case errors.Is(err, state.ErrKeyspaceExists):
 		return nil, status.Errorf(codes.AlreadyExists, "keyspace %q already exists; undelete the keyspace under a different name", name)
-	case errors.Is(err, state.ErrNameOfDeletedKeyspace):
+	case errors.Is(err, state.ErrNameUsedByDeletedKeyspace):
 		return nil, status.Errorf(codes.FailedPrecondition, "another keyspace has used the name %q since the deletion; undelete the "+
 			"keyspace under a name that has never been used", name)
 	case err != nil:

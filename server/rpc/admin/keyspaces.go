@@ -22,7 +22,7 @@ import (
 type KeyspacesServer struct {
 	metastorepb.UnsafeKeyspacesServer
 	opts Options
-	// settingsLock serializes replaceSettings on this member.
+	// settingsLock serializes updateSettingsByFullReplace on this member.
 	settingsLock chan struct{}
 	// totalUploadedBytes is the total size of the snapshots that tenants have uploaded to this member for
 	// restores that are still running.
@@ -68,7 +68,7 @@ func (s *KeyspacesServer) createKeyspace(ctx context.Context, name string, reque
 			return nil, rpcerr.ToGRPC(wrapUpgradeError("creating the first keyspace", err))
 		}
 	}
-	if err := s.checkHistorySupported(settings); err != nil {
+	if err := s.checkHistorySettingSupported(settings); err != nil {
 		return nil, err
 	}
 	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
@@ -118,9 +118,9 @@ func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.Keyspace
 	return state.SettingsChange{QuotaBytes: r.QuotaBytes, RequestsPerSecond: r.RequestsPerSecond, MaxWatchers: r.Watchers, ClientCA: r.ClientCa, HistoryRetentionSeconds: r.HistorySeconds}, nil
 }
 
-// checkHistorySupported rejects a change of the history_seconds setting until the cluster's feature level
+// checkHistorySettingSupported rejects a change of the history_seconds setting until the cluster's feature level
 // guarantees that all members support that setting.
-func (s *KeyspacesServer) checkHistorySupported(c state.SettingsChange) error {
+func (s *KeyspacesServer) checkHistorySettingSupported(c state.SettingsChange) error {
 	if c.HistoryRetentionSeconds != nil && s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return errFeatureNeedsUpgrade("the history_seconds setting")
 	}
@@ -178,7 +178,7 @@ func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	}
 	change, err := parseSettingsChange(r.Settings, s.opts.Catalog.CatalogEntry(k).Settings)
 	if err == nil {
-		err = s.checkHistorySupported(change)
+		err = s.checkHistorySettingSupported(change)
 	}
 	if err != nil {
 		return nil, err
@@ -186,7 +186,7 @@ func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	if m.FeatureLevel() >= state.FeatureLevelPartialSettings {
 		_, err = s.proposeSettings(ctx, state.NewChangeSettingsCommand(r.Name, change))
 	} else {
-		err = s.replaceSettings(ctx, k, r.Name, change)
+		err = s.updateSettingsByFullReplace(ctx, k, r.Name, change)
 	}
 	if err != nil {
 		return nil, addKeyspaceNameToError(rpcerr.ToGRPC(err), r.Name)
@@ -206,17 +206,17 @@ func (s *KeyspacesServer) proposeSettings(ctx context.Context, c state.Command) 
 	}
 	c.Caller = identity
 	r, _, err := s.opts.Backend.Propose(ctx, c)
-	return s.opts.DefaultServer.ProposalResponse(r, err)
+	return s.opts.DefaultServer.ResponseFromProposalResult(r, err)
 }
 
-// replaceSettings changes individual settings of a keyspace while the cluster's feature level is below
+// updateSettingsByFullReplace changes individual settings of a keyspace while the cluster's feature level is below
 // state.FeatureLevelPartialSettings. Older members only understand a command that replaces all settings,
 // which can overwrite a concurrent change made through another member.
 //
-// The command returns the settings that it replaced. If they are not the expected ones, replaceSettings
+// The command returns the settings that it replaced. If they are not the expected ones, updateSettingsByFullReplace
 // proposes again with both changes merged. A change can still be lost if this member stops in between, or if
 // more than two members change settings concurrently.
-func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace, name string, change state.SettingsChange) error {
+func (s *KeyspacesServer) updateSettingsByFullReplace(ctx context.Context, k *state.Keyspace, name string, change state.SettingsChange) error {
 	select {
 	case s.settingsLock <- struct{}{}:
 		defer func() { <-s.settingsLock }()
@@ -301,11 +301,11 @@ func AuthStateVersion(k *state.Keyspace) uint64 {
 
 // Export streams the same snapshot that the tenant would get from Maintenance.Snapshot.
 func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
-	ctx := s.opts.DefaultServer.WithCallerCache(stream.Context())
+	ctx := s.opts.DefaultServer.WithIdentityCache(stream.Context())
 	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 		return err
 	}
-	api, err := s.opts.DefaultServer.AwaitTenant(ctx, r.Name)
+	api, err := s.opts.DefaultServer.ResolveTenantServer(ctx, r.Name)
 	if err != nil {
 		return err
 	}

@@ -39,9 +39,9 @@ type DefaultKeyspaceServer interface {
 	// RequiresAdminCA reports whether --admin-trusted-ca-file is set and the RPC in ctx is one that only
 	// cluster administrators may call.
 	RequiresAdminCA(ctx context.Context) bool
-	// WithCallerCache returns a context that caches the caller's identity, so that a long-running RPC stays
+	// WithIdentityCache returns a context that caches the caller's identity, so that a long-running RPC stays
 	// authenticated after its auth token expires.
-	WithCallerCache(ctx context.Context) context.Context
+	WithIdentityCache(ctx context.Context) context.Context
 	// CheckPasswordHash rejects a password hash that would be too expensive to verify.
 	CheckPasswordHash(user string, hash []byte) error
 	// CheckNoSpaceAlarm rejects a request that adds data while a NOSPACE alarm is active.
@@ -49,18 +49,18 @@ type DefaultKeyspaceServer interface {
 
 	// KeyspaceForRead returns the default keyspace. Unless serializable is set, the read is linearizable.
 	KeyspaceForRead(ctx context.Context, serializable bool) (*state.Keyspace, error)
-	// ProposalResponse converts the result of Backend.Propose into the client's response, and counts a failed
+	// ResponseFromProposalResult converts the result of Backend.Propose into the client's response, and counts a failed
 	// proposal in the metrics.
-	ProposalResponse(result state.CommandResult, err error) (proto.Message, error)
+	ResponseFromProposalResult(result state.CommandResult, err error) (proto.Message, error)
 	// ActivityCounter returns a counter that grows as the member serves requests. An import slows down while
 	// the counter grows, to leave CPU for those requests.
 	ActivityCounter() uint64
 
 	// TenantServerFor returns the API server of a keyspace, which must be ready to serve requests.
 	TenantServerFor(k *state.Keyspace) TenantServer
-	// AwaitTenant returns the API server of the named keyspace. It catches up with the leader before it
+	// ResolveTenantServer returns the API server of the named keyspace. It catches up with the leader before it
 	// reports that the keyspace does not exist.
-	AwaitTenant(ctx context.Context, name string) (TenantServer, error)
+	ResolveTenantServer(ctx context.Context, name string) (TenantServer, error)
 }
 
 // TenantServer is the API server of a keyspace other than the default one. It is safe for concurrent use, and

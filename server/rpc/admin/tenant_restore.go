@@ -40,10 +40,10 @@ const (
 	// minUploadBytesPerSecond. A slow upload would occupy disk space that other uploads need.
 	uploadRateGracePeriod   = 10 * time.Minute
 	minUploadBytesPerSecond = 256 << 10
-	// An uploaded snapshot may be as large as maxUploadQuotaFactor * (the keyspace's quota) +
+	// An uploaded snapshot may be as large as maxUploadToQuotaRatio * (the keyspace's quota) +
 	// uploadSizeAllowanceBytes. The limit exceeds the quota because an etcd database file also contains free
 	// pages.
-	maxUploadQuotaFactor     = 2
+	maxUploadToQuotaRatio    = 2
 	uploadSizeAllowanceBytes = 64 << 20
 	// A restore has to wait while its keyspace is being moved, or restored through another member. It retries
 	// every keyspaceBusyRetryInterval for up to keyspaceBusyTimeout. The timeout exceeds the five minutes
@@ -110,7 +110,7 @@ func (r *tenantRestore) freeQuotaBytes() int64 {
 func (r *tenantRestore) addUploadedBytes(chunkBytes int) error {
 	r.uploadedBytes += int64(chunkBytes)
 	total := r.totalUploadedBytes.Add(int64(chunkBytes))
-	if quota := r.tenant.QuotaBytes(); quota >= 0 && r.uploadedBytes > maxUploadQuotaFactor*quota+uploadSizeAllowanceBytes {
+	if quota := r.tenant.QuotaBytes(); quota >= 0 && r.uploadedBytes > maxUploadToQuotaRatio*quota+uploadSizeAllowanceBytes {
 		return status.Errorf(codes.ResourceExhausted, "the snapshot is too large for a keyspace with a quota of %d bytes", quota)
 	}
 	// If another restore is running, it will soon free the space of the data that it replaces. In that case,
@@ -137,7 +137,7 @@ func (r *tenantRestore) checkSnapshotLimits(ctx context.Context, file *etcdsnap.
 	}
 	quota := r.tenant.QuotaBytes()
 	switch {
-	case d.AuthBytes > access.MaxAuthStoreBytes:
+	case d.AuthMemoryBytes > access.MaxAuthStoreBytes:
 		return status.Errorf(codes.ResourceExhausted, "the users and roles in the snapshot exceed the limit of %d bytes per keyspace", access.MaxAuthStoreBytes)
 	case d.RowCount > mvcc.MaxKeys:
 		return errTooManyRevisions
@@ -202,8 +202,8 @@ func (s *KeyspacesServer) importIdentity(ctx context.Context) (auth.Identity, er
 
 type importStream = grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]
 
-// deadlineImportStream fails an upload whose client stalls or sends too slowly.
-type deadlineImportStream struct {
+// importStreamWithTimeout fails an upload whose client stalls or sends too slowly.
+type importStreamWithTimeout struct {
 	importStream
 	startedAt     time.Time
 	receivedBytes int
@@ -211,12 +211,12 @@ type deadlineImportStream struct {
 
 // minRateDeadline returns the time at which the upload falls below the minimum average rate if no more data
 // arrives.
-func (u *deadlineImportStream) minRateDeadline() time.Time {
+func (u *importStreamWithTimeout) minRateDeadline() time.Time {
 	return u.startedAt.Add(uploadRateGracePeriod + time.Duration(u.receivedBytes/minUploadBytesPerSecond)*time.Second)
 }
 
 // Recv implements importStream.
-func (u *deadlineImportStream) Recv() (*metastorepb.KeyspaceImportRequest, error) {
+func (u *importStreamWithTimeout) Recv() (*metastorepb.KeyspaceImportRequest, error) {
 	type received struct {
 		request *metastorepb.KeyspaceImportRequest
 		err     error

@@ -36,7 +36,7 @@ func TestSlowUploadTimesOut(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			u := &deadlineImportStream{importStream: c.from, startedAt: began}
+			u := &importStreamWithTimeout{importStream: c.from, startedAt: began}
 			var err error
 			for err == nil && time.Since(began) < 3*uploadRateGracePeriod {
 				_, err = u.Recv()

@@ -14,9 +14,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// MaxUnreservedMessageBytes is the size of the largest request or response that is exempt from the memory
+// MaxBudgetExemptBytes is the size of the largest request or response that is exempt from the memory
 // budget. The exemption ensures that small messages never wait behind large ones.
-const MaxUnreservedMessageBytes = 16 << 10
+const MaxBudgetExemptBytes = 16 << 10
 
 // defaultWaitTimeout is the default for Budget.WaitTimeout.
 const defaultWaitTimeout = 3 * time.Second
@@ -61,24 +61,24 @@ type Budget struct {
 	bytesByKeyspace map[uint32]int64
 	// largeResponsePermit belongs to the one RPC that may currently build a large response. It is nil if
 	// there is no such RPC.
-	largeReadToken *largeReadToken
+	largeResponsePermit *largeResponsePermit
 	// bytesReservedWithoutPermit is the memory of the responses that are being built without
 	// largeResponsePermit. The first amount that each RPC reserves is not counted.
-	tokenlessBytes int64
+	bytesReservedWithoutPermit int64
 	// bytesWithoutPermitByKeyspace breaks bytesReservedWithoutPermit down by keyspace ID.
-	tokenlessBytesByKeyspace map[uint32]int64
-	// waitingBytes is the total memory that blocked RPCs are waiting for. It never exceeds maxWaitingBytes.
-	waitingBytes, maxWaitingBytes int64
+	bytesWithoutPermitByKeyspace map[uint32]int64
+	// awaitedBytes is the total memory that blocked RPCs are waiting for. It never exceeds maxAwaitedBytes.
+	awaitedBytes, maxAwaitedBytes int64
 	memoryFreedCh                 chan struct{} // closed when memory is released; nil if no RPC is blocked
 }
 
-// New creates a Budget of limitBytes. maxWaitingBytes limits the total memory that blocked RPCs may wait for;
+// New creates a Budget of limitBytes. maxAwaitedBytes limits the total memory that blocked RPCs may wait for;
 // further RPCs are rejected. activity, which may be nil, returns a counter of served requests. Long reads
 // slow down while that counter grows.
-func New(limitBytes, maxWaitingBytes int64, activity func() uint64) *Budget {
+func New(limitBytes, maxAwaitedBytes int64, activity func() uint64) *Budget {
 	return &Budget{
-		limitBytes: limitBytes, maxWaitingBytes: maxWaitingBytes, activityCounter: activity, WaitTimeout: defaultWaitTimeout,
-		bytesByClient: map[clientKey]int64{}, bytesByKeyspace: map[uint32]int64{}, tokenlessBytesByKeyspace: map[uint32]int64{},
+		limitBytes: limitBytes, maxAwaitedBytes: maxAwaitedBytes, activityCounter: activity, WaitTimeout: defaultWaitTimeout,
+		bytesByClient: map[clientKey]int64{}, bytesByKeyspace: map[uint32]int64{}, bytesWithoutPermitByKeyspace: map[uint32]int64{},
 	}
 }
 
@@ -100,7 +100,7 @@ type clientKey struct {
 
 // largeResponsePermit is the exclusive right to build a large response. Only one RPC holds it at a time,
 // because several half-built responses could otherwise exhaust the memory budget.
-type largeReadToken struct {
+type largeResponsePermit struct {
 	holderKeyspaceID uint32
 	// preemptibleAfter is the earliest time at which another RPC may take the permit from its holder.
 	preemptibleAfter time.Time
@@ -110,13 +110,13 @@ type largeReadToken struct {
 }
 
 // reserveBytes adds n bytes to a reservation, and blocks until that memory is available. It fails instead of
-// blocking if the total that blocked RPCs are waiting for would exceed maxWaitingBytes.
+// blocking if the total that blocked RPCs are waiting for would exceed maxAwaitedBytes.
 func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 	freed, err := b.tryReserveBytes(d, n, false)
 	if freed == nil {
 		return err
 	}
-	defer b.subtractWaitingBytes(n)
+	defer b.subtractAwaitedBytes(n)
 	wait := b.WaitTimeout
 	// Large responses are built one at a time, and this RPC may be queued behind several others.
 	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 {
@@ -124,12 +124,12 @@ func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 	}
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
-	preempt := b.tokenPreemptionTimer(d)
+	preempt := b.permitPreemptionTimer(d)
 	for freed != nil {
 		select {
 		case <-freed:
 		case <-preempt:
-			b.allowTokenPreemption(d)
+			b.allowPermitPreemption(d)
 		case <-timeout.C:
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		case <-d.ctx.Done():
@@ -146,36 +146,36 @@ func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <-chan struct{}, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	needsToken := d.heldBytes > 0 && (d.heldBytes+n > b.limitBytes/64 || !b.canReadWithoutToken(d.keyspaceID, n))
-	hasToken := b.holdsLargeReadToken(d)
+	needsPermit := d.heldBytes > 0 && (d.heldBytes+n > b.limitBytes/64 || !b.canReserveWithoutPermit(d.keyspaceID, n))
+	hasPermit := b.holdsLargeResponsePermit(d)
 	switch {
 	case !b.fitsClientLimits(d.clientKey, n):
 		// The client has not read an earlier response yet, so this RPC must wait for memory. Give up the
 		// permit, so that another RPC can build a large response in the meantime.
-		if hasToken && b.bytesByClient[d.clientKey] > d.heldBytes {
-			b.finishLargeRead(d)
+		if hasPermit && b.bytesByClient[d.clientKey] > d.heldBytes {
+			b.finishBuildingResponse(d)
 		}
-	case needsToken && !hasToken && !b.canTakeLargeReadToken(d.keyspaceID):
+	case needsPermit && !hasPermit && !b.canTakeLargeResponsePermit(d.keyspaceID):
 	default:
 		b.addUsedBytes(d.clientKey, n)
 		switch {
-		case hasToken:
-			b.largeReadToken.isPreemptible = false
-		case needsToken:
-			b.finishLargeRead(d)
-			d.largeReadToken = &largeReadToken{holderKeyspaceID: d.keyspaceID, preemptibleAfter: time.Now().Add(b.WaitTimeout / 10)}
-			b.largeReadToken = d.largeReadToken
+		case hasPermit:
+			b.largeResponsePermit.isPreemptible = false
+		case needsPermit:
+			b.finishBuildingResponse(d)
+			d.largeResponsePermit = &largeResponsePermit{holderKeyspaceID: d.keyspaceID, preemptibleAfter: time.Now().Add(b.WaitTimeout / 10)}
+			b.largeResponsePermit = d.largeResponsePermit
 		case d.heldBytes > 0:
-			b.addTokenlessBytes(d, n)
+			b.addBytesWithoutPermit(d, n)
 		}
 		d.heldBytes += n
 		return nil, nil
 	}
 	if !isRetry {
-		if b.waitingBytes+n > b.maxWaitingBytes {
+		if b.awaitedBytes+n > b.maxAwaitedBytes {
 			return nil, rpctypes.ErrGRPCRequestTooManyRequests
 		}
-		b.waitingBytes += n
+		b.awaitedBytes += n
 	}
 	if b.memoryFreedCh == nil {
 		b.memoryFreedCh = make(chan struct{})
@@ -193,52 +193,52 @@ func (b *Budget) fitsClientLimits(c clientKey, n int64) bool {
 
 // canReserveWithoutPermit reports whether an RPC may reserve n more bytes without acquiring
 // largeResponsePermit, the exclusive right to build a large response. The caller holds mu.
-func (b *Budget) canReadWithoutToken(keyspace uint32, n int64) bool {
-	free := b.limitBytes/8 - b.tokenlessBytes
-	return n <= free && (keyspace == 0 || b.tokenlessBytesByKeyspace[keyspace]+n <= free)
+func (b *Budget) canReserveWithoutPermit(keyspace uint32, n int64) bool {
+	free := b.limitBytes/8 - b.bytesReservedWithoutPermit
+	return n <= free && (keyspace == 0 || b.bytesWithoutPermitByKeyspace[keyspace]+n <= free)
 }
 
 // addBytesWithoutPermit counts n bytes that an RPC reserved without holding largeResponsePermit, the
 // exclusive right to build a large response. A negative n releases bytes. The caller holds mu.
-func (b *Budget) addTokenlessBytes(d *Reservation, n int64) {
-	d.tokenlessBytes += n
-	b.tokenlessBytes += n
-	if b.tokenlessBytesByKeyspace[d.keyspaceID] += n; b.tokenlessBytesByKeyspace[d.keyspaceID] <= 0 {
-		delete(b.tokenlessBytesByKeyspace, d.keyspaceID)
+func (b *Budget) addBytesWithoutPermit(d *Reservation, n int64) {
+	d.bytesReservedWithoutPermit += n
+	b.bytesReservedWithoutPermit += n
+	if b.bytesWithoutPermitByKeyspace[d.keyspaceID] += n; b.bytesWithoutPermitByKeyspace[d.keyspaceID] <= 0 {
+		delete(b.bytesWithoutPermitByKeyspace, d.keyspaceID)
 	}
 }
 
-// holdsLargeReadToken reports whether d belongs to the one RPC that may currently build a large response. The
+// holdsLargeResponsePermit reports whether d belongs to the one RPC that may currently build a large response. The
 // caller holds mu.
-func (b *Budget) holdsLargeReadToken(d *Reservation) bool {
-	return d.largeReadToken != nil && d.largeReadToken == b.largeReadToken
+func (b *Budget) holdsLargeResponsePermit(d *Reservation) bool {
+	return d.largeResponsePermit != nil && d.largeResponsePermit == b.largeResponsePermit
 }
 
-// canTakeLargeReadToken reports whether an RPC of the given keyspace can acquire the exclusive right to build
+// canTakeLargeResponsePermit reports whether an RPC of the given keyspace can acquire the exclusive right to build
 // a large response now. The caller holds mu.
-func (b *Budget) canTakeLargeReadToken(keyspace uint32) bool {
-	return b.largeReadToken == nil || b.largeReadToken.isPreemptible && b.largeReadToken.holderKeyspaceID != keyspace
+func (b *Budget) canTakeLargeResponsePermit(keyspace uint32) bool {
+	return b.largeResponsePermit == nil || b.largeResponsePermit.isPreemptible && b.largeResponsePermit.holderKeyspaceID != keyspace
 }
 
 // permitPreemptionTimer returns a channel that fires when the blocked RPC d has held largeResponsePermit so
 // long that another keyspace may take the permit. It returns nil if d does not hold the permit.
-func (b *Budget) tokenPreemptionTimer(d *Reservation) <-chan time.Time {
+func (b *Budget) permitPreemptionTimer(d *Reservation) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.holdsLargeReadToken(d) {
+	if !b.holdsLargeResponsePermit(d) {
 		return nil
 	}
-	return time.After(time.Until(d.largeReadToken.preemptibleAfter))
+	return time.After(time.Until(d.largeResponsePermit.preemptibleAfter))
 }
 
 // allowPermitPreemption lets an RPC of another keyspace take largeResponsePermit from the blocked RPC d, if
 // other RPCs of d's keyspace hold memory. A keyspace that has used up its own share of the budget thus cannot
 // stall other keyspaces.
-func (b *Budget) allowTokenPreemption(d *Reservation) {
+func (b *Budget) allowPermitPreemption(d *Reservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.holdsLargeReadToken(d) && b.bytesByKeyspace[d.keyspaceID] > d.heldBytes {
-		b.largeReadToken.isPreemptible = true
+	if b.holdsLargeResponsePermit(d) && b.bytesByKeyspace[d.keyspaceID] > d.heldBytes {
+		b.largeResponsePermit.isPreemptible = true
 		b.wakeBlockedRPCs()
 	}
 }
@@ -246,13 +246,13 @@ func (b *Budget) allowTokenPreemption(d *Reservation) {
 // finishBuildingResponse records that the RPC d has stopped building its response, and wakes the RPCs that
 // wait to build theirs. It releases largeResponsePermit if d holds it, and subtracts d's bytes from
 // bytesReservedWithoutPermit. The caller holds mu.
-func (b *Budget) finishLargeRead(d *Reservation) {
-	if b.holdsLargeReadToken(d) {
-		b.largeReadToken = nil
-	} else if d.tokenlessBytes == 0 {
+func (b *Budget) finishBuildingResponse(d *Reservation) {
+	if b.holdsLargeResponsePermit(d) {
+		b.largeResponsePermit = nil
+	} else if d.bytesReservedWithoutPermit == 0 {
 		return
 	}
-	b.addTokenlessBytes(d, -d.tokenlessBytes)
+	b.addBytesWithoutPermit(d, -d.bytesReservedWithoutPermit)
 	b.wakeBlockedRPCs()
 }
 
@@ -264,10 +264,10 @@ func (b *Budget) wakeBlockedRPCs() {
 	}
 }
 
-func (b *Budget) subtractWaitingBytes(n int64) {
+func (b *Budget) subtractAwaitedBytes(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.waitingBytes -= n
+	b.awaitedBytes -= n
 }
 
 // addUsedBytes accounts for n bytes without checking any limit. A negative n releases bytes. The caller holds mu.

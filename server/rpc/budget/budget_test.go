@@ -83,8 +83,8 @@ func TestLargeResponsesFinish(t *testing.T) {
 				})
 			}
 			running.Wait()
-			if b.UsedBytes() != 0 || b.largeReadToken != nil || b.tokenlessBytes != 0 || len(b.tokenlessBytesByKeyspace) != 0 {
-				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(), b.tokenlessBytes, b.tokenlessBytesByKeyspace, b.largeReadToken)
+			if b.UsedBytes() != 0 || b.largeResponsePermit != nil || b.bytesReservedWithoutPermit != 0 || len(b.bytesWithoutPermitByKeyspace) != 0 {
+				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(), b.bytesReservedWithoutPermit, b.bytesWithoutPermitByKeyspace, b.largeResponsePermit)
 			}
 		})
 	}
@@ -245,8 +245,8 @@ func TestBudgetWaits(t *testing.T) {
 		if err := over.Grow(1); !errors.Is(err, context.Canceled) {
 			t.Errorf("the read of a call that is over: %v", err)
 		}
-		if b.usedBytes != 300 || b.waitingBytes != 0 || len(b.bytesByClient) != 1 {
-			t.Errorf("used %d, wanted %d, held %v", b.usedBytes, b.waitingBytes, b.bytesByClient)
+		if b.usedBytes != 300 || b.awaitedBytes != 0 || len(b.bytesByClient) != 1 {
+			t.Errorf("used %d, wanted %d, held %v", b.usedBytes, b.awaitedBytes, b.bytesByClient)
 		}
 	})
 }

@@ -26,7 +26,7 @@ type Reservation struct {
 	ctx    context.Context // the context of the RPC
 	clientKey
 	// requestedBytes is the total size that was passed to Grow. No memory is reserved until it exceeds
-	// MaxUnreservedMessageBytes.
+	// MaxBudgetExemptBytes.
 	requestedBytes int64
 	// needsRelease is set once the reservation may hold memory. Until then, Release returns without locking
 	// the budget.
@@ -36,11 +36,11 @@ type Reservation struct {
 	pacer *pace.Pacer
 	// heldBytes is the memory that this RPC has reserved. bytesReservedWithoutPermit is the RPC's share of
 	// the Budget field of the same name. budget.mu guards both.
-	heldBytes, tokenlessBytes int64
+	heldBytes, bytesReservedWithoutPermit int64
 	// largeResponsePermit is the last permit to build a large response that this RPC acquired. If it differs
 	// from budget.largeResponsePermit, the RPC has since released or lost the permit. budget.mu guards the
 	// field.
-	largeReadToken *largeReadToken
+	largeResponsePermit *largeResponsePermit
 }
 
 // NewReservation returns an empty reservation for the gRPC call in ctx.
@@ -76,7 +76,7 @@ func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 		return context.Cause(d.ctx)
 	}
 	d.requestedBytes += int64(sizeBytes)
-	if d.requestedBytes <= MaxUnreservedMessageBytes {
+	if d.requestedBytes <= MaxBudgetExemptBytes {
 		return nil
 	}
 	if limit := max(maxBytes, d.budget.MaxReservationBytes()); d.requestedBytes > limit {
@@ -97,7 +97,7 @@ func (d *Reservation) pauseLongRead() error {
 		return nil
 	}
 	if d.pacer == nil {
-		d.pacer = pace.NewWithHoldPeriod(LongReadCPUShare, d.budget.activityCounter)
+		d.pacer = pace.NewWithCooldown(LongReadCPUShare, d.budget.activityCounter)
 	}
 	if d.pacer.Pause(d.ctx) != nil {
 		return context.Cause(d.ctx)
@@ -113,7 +113,7 @@ func (d *Reservation) DetachWithSize(sizeBytes int) *Reservation {
 	d.budget.mu.Lock()
 	defer d.budget.mu.Unlock()
 	d.budget.addUsedBytes(d.clientKey, int64(sizeBytes)-d.heldBytes)
-	d.budget.finishLargeRead(d)
+	d.budget.finishBuildingResponse(d)
 	d.heldBytes = 0
 	return &Reservation{budget: d.budget, clientKey: d.clientKey, heldBytes: int64(sizeBytes), needsRelease: true}
 }
@@ -125,7 +125,7 @@ func (d *Reservation) Release() {
 	}
 	d.budget.mu.Lock()
 	defer d.budget.mu.Unlock()
-	d.budget.finishLargeRead(d)
+	d.budget.finishBuildingResponse(d)
 	if d.heldBytes != 0 {
 		d.budget.addUsedBytes(d.clientKey, -d.heldBytes)
 		d.heldBytes = 0

@@ -17,12 +17,12 @@ var (
 // canSendRowsWithoutCopy reports whether the encoded changes of a keyspace can be passed to gRPC without
 // copying them. They must be large and fill at least a quarter of their buffer, because the memory budget
 // counts only their length, while the whole buffer stays allocated until they are sent.
-func canSendRowsInPlace(k *metastorepb.KeyspaceChanges) bool {
-	return len(k.Rows) > budget.MaxUnreservedMessageBytes && cap(k.Rows) <= 4*len(k.Rows)
+func canSendRowsWithoutCopy(k *metastorepb.KeyspaceChanges) bool {
+	return len(k.Rows) > budget.MaxBudgetExemptBytes && cap(k.Rows) <= 4*len(k.Rows)
 }
 
 // marshalChanges encodes a change feed response without copying its large row buffers (see
-// canSendRowsInPlace). The buffers are recycled after they are sent. Copying them would double the load that
+// canSendRowsWithoutCopy). The buffers are recycled after they are sent. Copying them would double the load that
 // a change archiver puts on a busy member (make bench WORKLOAD=changes).
 func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.BufferSlice, err error) {
 	keyspaces := m.Keyspaces
@@ -34,7 +34,7 @@ func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.
 		}
 		b = protowire.AppendVarint(protowire.AppendTag(b, keyspacesFieldNumber, protowire.BytesType), uint64(proto.Size(k)))
 		var rows []byte
-		if canSendRowsInPlace(k) {
+		if canSendRowsWithoutCopy(k) {
 			rows, k.Rows = k.Rows, nil
 		}
 		if b, err = (proto.MarshalOptions{}).MarshalAppend(b, k); rows != nil {

@@ -13,8 +13,8 @@ import (
 // Change feed rows that are sent without copying decode to the same response, and count against the memory
 // budget until they are sent.
 func TestChangesOnTheWire(t *testing.T) {
-	const few, many = 10, 2 * budget.MaxUnreservedMessageBytes
-	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.MaxUnreservedMessageBytes}, {many, 0, many, many}, {budget.MaxUnreservedMessageBytes, budget.MaxUnreservedMessageBytes}} {
+	const few, many = 10, 2 * budget.MaxBudgetExemptBytes
+	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.MaxBudgetExemptBytes}, {many, 0, many, many}, {budget.MaxBudgetExemptBytes, budget.MaxBudgetExemptBytes}} {
 		want := &metastorepb.ChangesResponse{ClusterId: 7, More: true, Deleted: []uint32{3}}
 		for i, n := range sizes {
 			want.Keyspaces = append(want.Keyspaces, &metastorepb.KeyspaceChanges{
@@ -33,7 +33,7 @@ func TestChangesOnTheWire(t *testing.T) {
 			t.Errorf("rows of %v bytes: another response came, error %v", sizes, err)
 		}
 		last := len(b) - 1
-		for b[last].Len() < budget.MaxUnreservedMessageBytes {
+		for b[last].Len() < budget.MaxBudgetExemptBytes {
 			last--
 		}
 		size := int64(b.Len())

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Codec implements encoding.CodecV2 and grpcserver.CopyingCodec. It is safe for concurrent use.
+// Codec implements encoding.CodecV2 and grpcserver.FastPathCodec. It is safe for concurrent use.
 type Codec struct {
 	encoding.CodecV2
 	// SentBytes and ReceivedBytes count the uncompressed bytes of all messages.
@@ -47,7 +47,7 @@ func (c *Codec) marshal(v any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(v)
 }
 
-// AppendSmallResponse implements grpcserver.CopyingCodec.
+// AppendSmallResponse implements grpcserver.FastPathCodec.
 func (c *Codec) AppendSmallResponse(to []byte, v any) ([]byte, bool) {
 	m, ok := v.(proto.Message)
 	if !ok || !IsSmallResponse(m) {
@@ -61,8 +61,8 @@ func (c *Codec) AppendSmallResponse(to []byte, v any) ([]byte, bool) {
 	return b, true
 }
 
-// EncodeParts implements grpcserver.CopyingCodec.
-func (c *Codec) EncodeParts(v any) [][]byte {
+// EncodeAsByteSlices implements grpcserver.FastPathCodec.
+func (c *Codec) EncodeAsByteSlices(v any) [][]byte {
 	e, ok := v.(*WatchEventsResponse)
 	if !ok {
 		return nil

@@ -35,15 +35,15 @@ func (e *WatchEventsResponse) encodeParts() [][]byte {
 	return e.encodedParts
 }
 
-// maxReusedPartsCapacity is the largest capacity of the WatchEventsResponse.encodedParts slice that is kept
+// maxRetainedSliceCapacity is the largest capacity of the WatchEventsResponse.encodedParts slice that is kept
 // for the next response. A larger slice is freed.
-const maxReusedPartsCapacity = 64
+const maxRetainedSliceCapacity = 64
 
 // ReleaseEvents drops the references to the events, so that an idle stream does not retain them.
 func (e *WatchEventsResponse) ReleaseEvents() {
 	e.Parts = nil
 	clear(e.encodedParts)
-	if cap(e.encodedParts) > maxReusedPartsCapacity {
+	if cap(e.encodedParts) > maxRetainedSliceCapacity {
 		e.encodedParts = nil
 	}
 }

@@ -37,11 +37,11 @@ func (p EncodedKVs) SizeBytes() (n int) {
 // that has already taken effect.
 func WrapWithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reservation) any {
 	size := proto.Size(m) + extraKVs.SizeBytes()
-	if size <= budget.MaxUnreservedMessageBytes && len(extraKVs) == 0 {
+	if size <= budget.MaxBudgetExemptBytes && len(extraKVs) == 0 {
 		d.Release()
 		return m
 	}
-	r := &largeResponse{message: m, sizeBytes: size, trailingKVs: extraKVs, reservation: d.DetachWithSize(size)}
+	r := &largeResponse{message: m, sizeBytes: size, preEncodedKVs: extraKVs, reservation: d.DetachWithSize(size)}
 	// If a connection breaks, gRPC drops its buffers without calling Put. Release the reservation when r is
 	// garbage-collected in that case.
 	runtime.AddCleanup(r, (*budget.Reservation).Release, r.reservation)
@@ -57,8 +57,8 @@ type largeResponse struct {
 	// hasPreEncodedBuffers is set if the response includes buffers that the store filled with encoded
 	// key-value pairs or change feed rows. Put returns those buffers to the store's pool.
 	hasPreEncodedBuffers bool
-	// trailingKVs holds the encoded key-value pairs that are sent after the message.
-	trailingKVs EncodedKVs
+	// preEncodedKVs holds the encoded key-value pairs that are sent after the message.
+	preEncodedKVs EncodedKVs
 	// unsentBufferCount counts the buffers that gRPC has not freed yet.
 	unsentBufferCount atomic.Int32
 }
@@ -81,17 +81,17 @@ func (r *largeResponse) Put(b *[]byte) {
 }
 
 func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
-	if pairs := takeEncodedKVs(r.message); pairs != nil {
+	if pairs := extractEncodedKVs(r.message); pairs != nil {
 		b, err := c.Marshal(r.message)
 		r.message, r.hasPreEncodedBuffers = nil, true
-		r.unsentBufferCount.Store(int32(1 + len(r.trailingKVs)))
+		r.unsentBufferCount.Store(int32(1 + len(r.preEncodedKVs)))
 		b = append(b, mem.NewBuffer(&pairs, r))
-		for i := range r.trailingKVs {
-			b = append(b, mem.NewBuffer(&r.trailingKVs[i], r))
+		for i := range r.preEncodedKVs {
+			b = append(b, mem.NewBuffer(&r.preEncodedKVs[i], r))
 		}
 		return b, err
 	}
-	if m, ok := r.message.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, canSendRowsInPlace) {
+	if m, ok := r.message.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, canSendRowsWithoutCopy) {
 		return r.marshalChanges(m)
 	}
 	// Use the size that WrapWithReservation has just computed and cached, as gRPC's own codec does.
@@ -105,9 +105,9 @@ func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&b, r)}, nil
 }
 
-// takeEncodedKVs removes the pre-encoded key-value pairs from a response and returns them, or nil if there
+// extractEncodedKVs removes the pre-encoded key-value pairs from a response and returns them, or nil if there
 // are none. They are sent unchanged after the rest of the response.
-func takeEncodedKVs(m proto.Message) []byte {
+func extractEncodedKVs(m proto.Message) []byte {
 	r, ok := m.(*pb.RangeResponse)
 	if !ok {
 		return nil
@@ -124,7 +124,7 @@ func takeEncodedKVs(m proto.Message) []byte {
 // take as long as encoding the response.
 func IsSmallResponse(m proto.Message) bool {
 	size, ok := tryEstimateResponseBytes(m)
-	return ok && size < budget.MaxUnreservedMessageBytes/2
+	return ok && size < budget.MaxBudgetExemptBytes/2
 }
 
 // EstimateResponseBytes returns the approximate encoded size of a response.
@@ -135,9 +135,9 @@ func EstimateResponseBytes(m proto.Message) int {
 	return proto.Size(m)
 }
 
-// maxSmallTxnResponses is the largest number of operations that a transaction may have for its response to
+// maxOpsInSmallTxnResponse is the largest number of operations that a transaction may have for its response to
 // count as small in IsSmallResponse.
-const maxSmallTxnResponses = 16
+const maxOpsInSmallTxnResponse = 16
 
 // tryEstimateResponseBytes estimates the size of a response without iterating over key-value pairs. ok is
 // false if that is not possible, or if the response has an unsupported type.
@@ -153,14 +153,14 @@ func tryEstimateResponseBytes(m proto.Message) (bytes int, ok bool) {
 		if r == nil || len(r.Kvs) > 1 {
 			return 0, false
 		}
-		// Key-value pairs that are already encoded are stored as unknown fields (see takeEncodedKVs).
+		// Key-value pairs that are already encoded are stored as unknown fields (see extractEncodedKVs).
 		bytes = len(r.ProtoReflect().GetUnknown())
 		for _, kv := range r.Kvs {
 			bytes += len(kv.Key) + len(kv.Value)
 		}
 		return bytes, true
 	case *pb.TxnResponse:
-		if r == nil || len(r.Responses) > maxSmallTxnResponses {
+		if r == nil || len(r.Responses) > maxOpsInSmallTxnResponse {
 			return 0, false
 		}
 		for _, op := range r.Responses {

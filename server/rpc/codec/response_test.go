@@ -13,13 +13,13 @@ import (
 )
 
 func TestIsSmall(t *testing.T) {
-	pair := &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, budget.MaxUnreservedMessageBytes/3)}
+	pair := &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, budget.MaxBudgetExemptBytes/3)}
 	one := &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{pair}}
 	got := &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: one}}
 	put := &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: &pb.PutResponse{}}}
 	deleted := &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{Deleted: 3}}}
 	txn := func(results ...*pb.ResponseOp) *pb.TxnResponse { return &pb.TxnResponse{Responses: results} }
-	many := make([]*pb.ResponseOp, maxSmallTxnResponses+1)
+	many := make([]*pb.ResponseOp, maxOpsInSmallTxnResponse+1)
 	for i := range many {
 		many[i] = put
 	}
@@ -44,7 +44,7 @@ func TestIsSmall(t *testing.T) {
 		if got := IsSmallResponse(c.m); got != c.want {
 			t.Errorf("%s: IsSmall = %v, want %v", name, got, c.want)
 		}
-		if c.want && proto.Size(c.m) > budget.MaxUnreservedMessageBytes {
+		if c.want && proto.Size(c.m) > budget.MaxBudgetExemptBytes {
 			t.Errorf("%s: it has %d bytes, which need a budget", name, proto.Size(c.m))
 		}
 	}

@@ -36,9 +36,9 @@ const (
 	maxWriteBufferBytes = 64 << 10
 	// maxPooledBufferBytes is the capacity of the largest write buffer that is kept in writeBufferPool.
 	maxPooledBufferBytes = 128 << 10
-	// pauseReadThresholdBytes is the size of a connection's write buffer above which the server stops reading
+	// writeBufferHighWatermarkBytes is the size of a connection's write buffer above which the server stops reading
 	// requests, because the client is not reading the responses.
-	pauseReadThresholdBytes = 1 << 20
+	writeBufferHighWatermarkBytes = 1 << 20
 	// closeLingerTimeout is how long the server waits for the client to close the connection after the last frame.
 	// If the server closed it with unread data pending, the client's kernel would discard that frame.
 	closeLingerTimeout = time.Second
@@ -58,8 +58,8 @@ type conn struct {
 	// createdAt is when the connection was accepted.
 	createdAt time.Time
 	// lastReadOffsetNanos is when data last arrived, in nanoseconds since createdAt.
-	lastReadElapsedNanos atomic.Int64
-	usesTLS              bool
+	lastReadOffsetNanos atomic.Int64
+	usesTLS             bool
 
 	// rawSocket gives the reader goroutine direct access to the socket. It is nil with TLS, or if netConn
 	// does not expose its file descriptor. Only the reader goroutine uses rawSocket, canUseRawSocket and
@@ -120,7 +120,7 @@ func newConn(s *Server, nc net.Conn, ctx context.Context) *conn {
 		_, c.usesTLS = p.AuthInfo.(credentials.TLSInfo)
 	}
 	if !c.usesTLS {
-		c.rawSocket = newSocket(nc, c.flushFromReader)
+		c.rawSocket = newSocket(nc, c.flushWithoutBlocking)
 	}
 	return c
 }
@@ -135,7 +135,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		n, err = c.netConn.Read(b)
 		c.canUseRawSocket = c.rawSocket != nil && n < len(b)
 	}
-	c.lastReadElapsedNanos.Store(int64(time.Since(c.createdAt)))
+	c.lastReadOffsetNanos.Store(int64(time.Since(c.createdAt)))
 	return n, err
 }
 
@@ -156,9 +156,9 @@ func (c *conn) serve() {
 // writeBufferPool provides conn.writeBuf, so that an idle connection holds no write buffer.
 var writeBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
-// writeBufContents returns the bytes in the connection's write buffer, and takes a buffer from the pool if
+// ensureWriteBuffer returns the bytes in the connection's write buffer, and takes a buffer from the pool if
 // there is none. The caller appends frames and stores the result in *c.writeBuf.
-func (c *conn) writeBufContents() []byte {
+func (c *conn) ensureWriteBuffer() []byte {
 	if c.writeBuf == nil {
 		c.writeBuf = writeBufferPool.Get().(*[]byte)
 	}
@@ -178,7 +178,7 @@ func (c *conn) queueFrame(write func(*http2.Framer) error) {
 	if c.closed {
 		return
 	}
-	b := bytes.NewBuffer(c.writeBufContents())
+	b := bytes.NewBuffer(c.ensureWriteBuffer())
 	if err := write(http2.NewFramer(b, nil)); err != nil {
 		panic(err) // writing to a bytes.Buffer cannot fail, so the server built an invalid frame
 	}
@@ -264,10 +264,10 @@ func (c *conn) scheduleNextWrite() {
 	}
 }
 
-// flushFromReader writes the buffered frames from the reader goroutine, without blocking. It does not close
+// flushWithoutBlocking writes the buffered frames from the reader goroutine, without blocking. It does not close
 // the connection on error: it runs inside a Read call, and Close would deadlock waiting for that call to
 // return.
-func (c *conn) flushFromReader() error {
+func (c *conn) flushWithoutBlocking() error {
 	if !c.mustFlushBeforeRead {
 		return nil
 	}
@@ -347,7 +347,7 @@ func (c *conn) close() {
 		return
 	}
 	c.closed = true
-	c.writeBuf, c.sendBlockedStreams, c.streamsAwaitingAdmission, c.streamsAwaitingWindow = nil, nil, nil, nil
+	c.writeBuf, c.sendBlockedStreams, c.streamsAwaitingAdmission, c.streamsAwaitingWindowUpdate = nil, nil, nil, nil
 	ended := make([]*stream, 0, len(c.streamByID))
 	for _, x := range c.streamByID {
 		x.closeWithoutSending()
@@ -376,7 +376,7 @@ func (c *conn) queueRSTStream(id uint32, code http2.ErrCode) {
 	if c.closed {
 		return
 	}
-	b := appendFrameHeader(c.writeBufContents(), 4, http2.FrameRSTStream, 0, id)
+	b := appendFrameHeader(c.ensureWriteBuffer(), 4, http2.FrameRSTStream, 0, id)
 	*c.writeBuf = binary.BigEndian.AppendUint32(b, uint32(code))
 }
 

@@ -15,9 +15,9 @@ const (
 	// maxIncompleteRequests limits the RPCs that cannot start because their request is incomplete. Further
 	// streams are refused, and gRPC clients retry them.
 	maxIncompleteRequests = 16 << 10
-	// maxAbandonedHandlers limits the handlers that are still running after the client reset their stream. At
+	// maxHandlersRunningAfterReset limits the handlers that are still running after the client reset their stream. At
 	// the limit, no new RPC starts.
-	maxAbandonedHandlers = 100
+	maxHandlersRunningAfterReset = 100
 	// maxConnRequestBytes limits the total memory of a connection's requests, each counted from its first
 	// byte until its handler returns. Above half of this limit, large requests are received one at a time.
 	maxConnRequestBytes = 64 << 20
@@ -30,25 +30,25 @@ const (
 // connResourceUsage tracks the requests, handlers and unread responses of one connection, so that the
 // per-connection limits can be enforced. conn.mu guards it.
 type connResourceUsage struct {
-	incompleteRequestCount int
-	abandonedHandlerCount  int
-	requestBytes           int
-	// completeRequestBytes is the part of requestBytes that belongs to fully received requests. That memory
+	incompleteRequestCount    int
+	handlersRunningAfterReset int
+	requestBytes              int
+	// fullyReceivedRequestBytes is the part of requestBytes that belongs to fully received requests. That memory
 	// is freed when their handlers return, even if the client sends nothing more.
-	completeRequestBytes int
+	fullyReceivedRequestBytes int
 	// unreadResponseBytes is the total size of the finished responses that the client has not read yet.
 	// unbudgetedResponseBytes is the part of that total for which no memory was reserved in the response
 	// memory budget.
-	unreadResponseBytes, unreservedResponseBytes int
+	unreadResponseBytes, unbudgetedResponseBytes int
 	// sendTimeoutTimer resets the streams whose client has stopped reading the response. It is nil if no
 	// response is waiting for the client.
 	sendTimeoutTimer *time.Timer
 	// largeWindowStreamCount counts the requests whose receive window exceeds streamRecvWindowBytes.
 	largeWindowStreamCount int
 	// streamsAwaitingAdmission queues the RPCs that may not start yet because the connection is over a
-	// resource limit. streamsAwaitingWindow queues the streams that get no WINDOW_UPDATE until request memory
+	// resource limit. streamsAwaitingWindowUpdate queues the streams that get no WINDOW_UPDATE until request memory
 	// is freed. Both are ordered oldest first.
-	streamsAwaitingAdmission, streamsAwaitingWindow []*stream
+	streamsAwaitingAdmission, streamsAwaitingWindowUpdate []*stream
 }
 
 // removeStream removes a stream from a list. It searches from the end, because clients usually reset their
@@ -73,7 +73,7 @@ func (x *stream) updateRequestMemoryUsage() {
 	freed := usedBytes < x.accountedRequestBytes || x.hasLargeRecvWindow && !hasLargeWindow
 	c.requestBytes += usedBytes - x.accountedRequestBytes
 	if x.requestComplete {
-		c.completeRequestBytes += usedBytes - x.accountedRequestBytes
+		c.fullyReceivedRequestBytes += usedBytes - x.accountedRequestBytes
 	}
 	x.accountedRequestBytes = usedBytes
 	if hasLargeWindow != x.hasLargeRecvWindow {
@@ -84,14 +84,14 @@ func (x *stream) updateRequestMemoryUsage() {
 			c.largeWindowStreamCount--
 		}
 	}
-	if freed && len(c.streamsAwaitingWindow) > 0 {
-		c.resumeStalledRequests()
+	if freed && len(c.streamsAwaitingWindowUpdate) > 0 {
+		c.sendWithheldWindowUpdates()
 	}
 }
 
 func (x *stream) markRequestComplete() {
 	x.requestComplete = true
-	x.conn.completeRequestBytes += x.accountedRequestBytes
+	x.conn.fullyReceivedRequestBytes += x.accountedRequestBytes
 }
 
 // canGrantRecvWindow reports whether a stream's receive window may grow by n bytes. Small increments, up to
@@ -99,7 +99,7 @@ func (x *stream) markRequestComplete() {
 // half of maxConnRequestBytes. Beyond that, only one stream at a time gets a large window, and only once
 // running handlers have freed most of their request memory.
 func (c *conn) canGrantRecvWindow(n int) bool {
-	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 || c.largeWindowStreamCount == 0 && c.completeRequestBytes <= maxConnRequestBytes/4
+	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 || c.largeWindowStreamCount == 0 && c.fullyReceivedRequestBytes <= maxConnRequestBytes/4
 }
 
 // extendRecvWindow grants the client more receive window on a stream, either now or once memory is available.
@@ -113,24 +113,24 @@ func (c *conn) extendRecvWindow(x *stream) {
 		c.sendWindowUpdate(x.id, n)
 	default:
 		x.awaitingWindowUpdate = true
-		c.streamsAwaitingWindow = append(c.streamsAwaitingWindow, x)
+		c.streamsAwaitingWindowUpdate = append(c.streamsAwaitingWindowUpdate, x)
 	}
 }
 
 // sendWithheldWindowUpdates sends the WINDOW_UPDATE frames that were withheld because the connection's
 // requests used too much memory. It goes from oldest to newest, and stops at the first one for which memory
 // is still lacking.
-func (c *conn) resumeStalledRequests() {
-	for len(c.streamsAwaitingWindow) > 0 {
-		x := c.streamsAwaitingWindow[0]
+func (c *conn) sendWithheldWindowUpdates() {
+	for len(c.streamsAwaitingWindowUpdate) > 0 {
+		x := c.streamsAwaitingWindowUpdate[0]
 		if !c.canGrantRecvWindow(x.recvBuf.windowIncrement()) {
 			return
 		}
-		c.streamsAwaitingWindow = c.streamsAwaitingWindow[1:]
+		c.streamsAwaitingWindowUpdate = c.streamsAwaitingWindowUpdate[1:]
 		x.awaitingWindowUpdate = false
 		c.extendRecvWindow(x)
 	}
-	c.streamsAwaitingWindow = nil
+	c.streamsAwaitingWindowUpdate = nil
 }
 
 // admitOrQueueRPC reports whether an RPC may start now. If not, it queues the RPC.
@@ -140,13 +140,13 @@ func (c *conn) admitOrQueueRPC(x *stream) bool {
 		return true
 	}
 	c.streamsAwaitingAdmission = append(c.streamsAwaitingAdmission, x)
-	x.watchDeadline()
+	x.armDeadlineTimer()
 	return false
 }
 
 func (c *conn) exceedsResourceLimits() bool {
-	return c.abandonedHandlerCount >= maxAbandonedHandlers || c.unreadResponseBytes > maxUnreadResponseBytes && c.unreadResponseBytes-c.largestUnreadResponseBytes() > maxUnreadResponseBytes ||
-		c.unreservedResponseBytes > unreservedBytesPerConn && c.server.unreservedResponseBytes.Load() > c.server.opts.MaxUnreservedResponseBytes
+	return c.handlersRunningAfterReset >= maxHandlersRunningAfterReset || c.unreadResponseBytes > maxUnreadResponseBytes && c.unreadResponseBytes-c.largestUnreadResponseBytes() > maxUnreadResponseBytes ||
+		c.unbudgetedResponseBytes > unbudgetedBytesAllowedPerConn && c.server.unbudgetedResponseBytes.Load() > c.server.opts.MaxUnbudgetedResponseBytes
 }
 
 func (c *conn) largestUnreadResponseBytes() (n int) {
@@ -173,9 +173,9 @@ func (c *conn) admitWaitingRPCs() {
 
 func (x *stream) markHandlerRunning() {
 	x.handlerRunning = true
-	if x.stopDeadlineWatch != nil {
-		x.stopDeadlineWatch()
-		x.stopDeadlineWatch = nil
+	if x.stopDeadlineTimer != nil {
+		x.stopDeadlineTimer()
+		x.stopDeadlineTimer = nil
 	}
 }
 
@@ -184,19 +184,19 @@ func (x *stream) onHandlerReturned() {
 	x.handlerRunning, x.unaryRequest = false, nil
 	x.recvBuf.clear()
 	x.updateRequestMemoryUsage()
-	if x.handlerAbandoned {
-		x.handlerAbandoned = false
-		x.conn.abandonedHandlerCount--
+	if x.resetWhileHandlerRunning {
+		x.resetWhileHandlerRunning = false
+		x.conn.handlersRunningAfterReset--
 		x.conn.admitWaitingRPCs()
 	}
 }
 
 // armDeadlineTimer arranges for the RPC to fail at its deadline if its handler has not started by then. A
 // running handler is responsible for its own deadline.
-func (x *stream) watchDeadline() {
-	if !x.deadline.IsZero() && x.stopDeadlineWatch == nil {
+func (x *stream) armDeadlineTimer() {
+	if !x.deadline.IsZero() && x.stopDeadlineTimer == nil {
 		x.ensureContext()
-		x.stopDeadlineWatch = context.AfterFunc(x.ctx, x.failOnDeadline)
+		x.stopDeadlineTimer = context.AfterFunc(x.ctx, x.failOnDeadline)
 	}
 }
 
@@ -230,8 +230,8 @@ func (c *conn) resetRPCStream(x *stream, code http2.ErrCode) {
 	c.deleteStream(x)
 }
 
-// checkRequestBytes returns a stream error for x if the connection's requests exceed maxConnRequestBytes.
-func (c *conn) checkRequestBytes(x *stream) error {
+// checkRequestMemoryLimit returns a stream error for x if the connection's requests exceed maxConnRequestBytes.
+func (c *conn) checkRequestMemoryLimit(x *stream) error {
 	if c.requestBytes <= maxConnRequestBytes {
 		return nil
 	}

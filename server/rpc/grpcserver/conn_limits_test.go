@@ -87,16 +87,16 @@ func request(t *testing.T, m proto.Message) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(b))), b...)
 }
 
-// A handler whose stream the client has reset counts toward maxAbandonedHandlers until it returns.
+// A handler whose stream the client has reset counts toward maxHandlersRunningAfterReset until it returns.
 func TestAbandonedHandlersBlockNewRPCs(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
-	for i := range uint32(5 * maxAbandonedHandlers) {
+	for i := range uint32(5 * maxHandlersRunningAfterReset) {
 		w.headers(2*i+1, false, ":path", pb.Maintenance_Defragment_FullMethodName)
 		w.must(w.WriteData(2*i+1, true, emptyMessage))
 		w.must(w.WriteRSTStream(2*i+1, http2.ErrCodeCancel))
 	}
-	next := uint32(10*maxAbandonedHandlers + 1)
+	next := uint32(10*maxHandlersRunningAfterReset + 1)
 	w.headers(next, false)
 	w.must(w.WriteData(next, true, emptyMessage))
 	c := r.onlyConn(t)
@@ -104,15 +104,15 @@ func TestAbandonedHandlersBlockNewRPCs(t *testing.T) {
 		u := c.usageNow()
 		return len(u.streamsAwaitingAdmission) == 1 && u.streamsAwaitingAdmission[0].id == next
 	})
-	eventually(t, "the handlers run", func() bool { return r.defragments.Load() == maxAbandonedHandlers })
-	if n := c.usageNow().abandonedHandlerCount; n != maxAbandonedHandlers {
+	eventually(t, "the handlers run", func() bool { return r.defragments.Load() == maxHandlersRunningAfterReset })
+	if n := c.usageNow().handlersRunningAfterReset; n != maxHandlersRunningAfterReset {
 		t.Errorf("%d handlers are counted", n)
 	}
 	close(r.release)
 	if heard := w.readReply(); heard != ":status=200 data:7 grpc-status=0" {
 		t.Errorf("the next call: %s", heard)
 	}
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlerCount == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.handlersRunningAfterReset == 0 && u.requestBytes == 0 })
 }
 
 // A call ends at its deadline even if its request is incomplete, or if it may not start yet.
@@ -124,7 +124,7 @@ func TestDeadlineBeforeCallBegins(t *testing.T) {
 		t.Errorf("without a request: %s", heard)
 	}
 	w.readReply() // read the RST_STREAM frame for the incomplete request
-	for i := range uint32(maxAbandonedHandlers) {
+	for i := range uint32(maxHandlersRunningAfterReset) {
 		w.headers(2*i+3, false, ":path", pb.Maintenance_Defragment_FullMethodName)
 		w.must(w.WriteData(2*i+3, true, emptyMessage))
 		w.must(w.WriteRSTStream(2*i+3, http2.ErrCodeCancel))
@@ -241,7 +241,7 @@ func TestLargeRequestsWaitForHandlers(t *testing.T) {
 	c := r.onlyConn(t)
 	eventually(t, "a request waits for the handlers", func() bool {
 		u := c.usageNow()
-		return len(u.streamsAwaitingWindow) > 0 && u.largeWindowStreamCount == 0
+		return len(u.streamsAwaitingWindowUpdate) > 0 && u.largeWindowStreamCount == 0
 	})
 	close(r.release)
 	for range maxStreams {
@@ -249,7 +249,7 @@ func TestLargeRequestsWaitForHandlers(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if u := c.usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.largeWindowStreamCount != 0 {
+	if u := c.usageNow(); u.requestBytes != 0 || u.fullyReceivedRequestBytes != 0 || u.largeWindowStreamCount != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
@@ -376,13 +376,13 @@ func TestHeaderCacheIsBounded(t *testing.T) {
 	}
 }
 
-// Many consecutive rejections are written out before the server stops reading at pauseReadThresholdBytes.
+// Many consecutive rejections are written out before the server stops reading at writeBufferHighWatermarkBytes.
 func TestManyRefusalsInOnePacket(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
 	path := "/" + strings.Repeat("%", maxRejectionMessageBytes) // the response escapes each as three bytes
 	var packet bytes.Buffer
-	framer, n := http2.NewFramer(&packet, nil), uint32(2*pauseReadThresholdBytes/maxRejectionMessageBytes)
+	framer, n := http2.NewFramer(&packet, nil), uint32(2*writeBufferHighWatermarkBytes/maxRejectionMessageBytes)
 	for i := range n {
 		w.must(framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: w.fields(":path", path), EndHeaders: true, EndStream: true}))
 	}

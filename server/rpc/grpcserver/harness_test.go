@@ -145,7 +145,7 @@ var kinds = map[string]func() server{
 func options() Options {
 	return Options{
 		Credentials: insecure.NewCredentials(), Codec: encoding.GetCodecV2(grpcproto.Name),
-		MaxRecvMessageBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, MaxUnreservedResponseBytes: 1 << 20,
+		MaxRecvMessageBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, MaxUnbudgetedResponseBytes: 1 << 20,
 		KeepaliveEnforcement:  keepalive.EnforcementPolicy{MinTime: time.Second},
 		Keepalive:             keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
 		InlineFactoryByMethod: map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: deleteInline}, MaxInlineRequestBytes: 100,

@@ -57,10 +57,10 @@ func (f *headerEncoder) exceedsHeaderListLimit() bool {
 	return f.maxHeaderListBytes > 0 && f.headerListBytes > f.maxHeaderListBytes
 }
 
-// encodeCommonFields encodes the name-value pairs of header fields that nearly all responses share. Once all
+// encodeAndCacheFields encodes the name-value pairs of header fields that nearly all responses share. Once all
 // of them are in the HPACK table, each encodes to a single byte, and the encoded block is saved in *cache for
 // reuse.
-func (f *headerEncoder) encodeCommonFields(cache *[]byte, fields ...string) []byte {
+func (f *headerEncoder) encodeAndCacheFields(cache *[]byte, fields ...string) []byte {
 	f.reset()
 	for i := 0; i < len(fields); i += 2 {
 		f.writeField(fields[i], fields[i+1], true)
@@ -81,7 +81,7 @@ func (f *headerEncoder) encodeHeaders(h *requestHeader, md metadata.MD) []byte {
 		return f.cachedOKHeaderBlock
 	}
 	if plain {
-		return f.encodeCommonFields(&f.cachedOKHeaderBlock, ":status", "200", "content-type", grpcContentType)
+		return f.encodeAndCacheFields(&f.cachedOKHeaderBlock, ":status", "200", "content-type", grpcContentType)
 	}
 	f.reset()
 	f.writeField(":status", "200", false)
@@ -103,7 +103,7 @@ func (f *headerEncoder) encodeTrailers(httpStatus int, h *requestHeader, st *sta
 		if f.cachedOKTrailerBlock != nil {
 			return f.cachedOKTrailerBlock
 		}
-		return f.encodeCommonFields(&f.cachedOKTrailerBlock, "grpc-status", "0")
+		return f.encodeAndCacheFields(&f.cachedOKTrailerBlock, "grpc-status", "0")
 	}
 	f.reset()
 	if httpStatus != 0 {

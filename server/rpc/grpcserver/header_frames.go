@@ -42,7 +42,7 @@ func (r *connReader) handleHeaderFragment(id uint32, b []byte, last bool) error 
 	r.headerBlockCache.recordDecodedBlock(b, r.currentCachedHeader, r.grpcTimeoutValue)
 	// Drop the references to the field strings, so that an idle connection does not keep them in memory.
 	clear(r.headerFields)
-	if cap(r.headerFields) > maxReusedHeaderFields {
+	if cap(r.headerFields) > maxRetainedHeaderFields {
 		r.headerFields = nil
 	}
 	return err
@@ -160,7 +160,7 @@ func (r *connReader) openStream(id uint32, h *requestHeader) error {
 		return nil
 	}
 	if x.updateRequestMemoryUsage(); c.requestBytes > maxConnRequestBytes {
-		return c.checkRequestBytes(x)
+		return c.checkRequestMemoryLimit(x)
 	}
 	if r.grpcTimeoutValue != "" && !h.isPlainHTTP {
 		limit, err := parseGRPCTimeout(r.grpcTimeoutValue)
@@ -186,12 +186,12 @@ func (r *connReader) openStream(id uint32, h *requestHeader) error {
 		r.streamToStart = x
 	default:
 		if h.expects100Continue {
-			*c.writeBuf = appendHeadersFrames(c.writeBufContents(), c.headerEncoder.encodeHTTPHeaders(http.StatusContinue, nil), c.peerSettings.maxFrameBytes, 0, id)
+			*c.writeBuf = appendHeadersFrames(c.ensureWriteBuffer(), c.headerEncoder.encodeHTTPHeaders(http.StatusContinue, nil), c.peerSettings.maxFrameBytes, 0, id)
 		}
 		x.awaitingRequest = true
 		c.incompleteRequestCount++
 		if r.grpcTimeoutValue != "" {
-			r.streamsNeedingDeadline = append(r.streamsNeedingDeadline, x)
+			r.streamsNeedingDeadlineTimer = append(r.streamsNeedingDeadlineTimer, x)
 		}
 	}
 	return nil

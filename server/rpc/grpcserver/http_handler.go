@@ -184,7 +184,7 @@ func (w *httpResponseWriter) sendHeaders() {
 		c.sendFinalGoAway()
 	}
 	w.stream.headersSent, c.keepalive.sentDataSinceClientPing = true, true
-	out := c.writeBufContents()
+	out := c.ensureWriteBuffer()
 	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeHTTPHeaders(w.statusCode, w.header), c.peerSettings.maxFrameBytes, 0, w.stream.id)
 	c.scheduleWrite()
 }
@@ -216,7 +216,7 @@ func (w *httpResponseWriter) finishResponse() {
 // finishHTTPResponse closes the stream after the last byte of an HTTP response.
 func (x *stream) finishHTTPResponse() {
 	c := x.conn
-	*c.writeBuf = appendFrameHeader(c.writeBufContents(), 0, http2.FrameData, http2.FlagDataEndStream, x.id)
+	*c.writeBuf = appendFrameHeader(c.ensureWriteBuffer(), 0, http2.FrameData, http2.FlagDataEndStream, x.id)
 	if !x.recvBuf.receivedEndStream {
 		c.queueRSTStream(x.id, http2.ErrCodeNo)
 	}

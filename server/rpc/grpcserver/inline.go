@@ -56,14 +56,14 @@ func (d *DeferredCall) Respond(response any, err error) {
 type CancelListener interface{ OnCancel() }
 
 // NotifyOnCancel registers f to be notified if the client cancels the RPC. If the RPC has already ended,
-// f.OnCancel is called immediately. f is not notified after ContinueOnWorker has been called. Call
+// f.OnCancel is called immediately. f is not notified after HandOffToWorker has been called. Call
 // NotifyOnCancel at most once, and afterwards use d only to end the RPC.
 func (d *DeferredCall) NotifyOnCancel(f CancelListener) {
 	d.conn.mu.Lock()
-	ended := d.closed && !d.continuedOnWorker
+	ended := d.closed && !d.handedOffToWorker
 	// Register f only if the stream is still open. If it is closed, f.OnCancel is called directly below, and
 	// registering f could cause a second call.
-	if !d.closed && !d.continuedOnWorker {
+	if !d.closed && !d.handedOffToWorker {
 		d.cancelListener = f
 	}
 	d.conn.mu.Unlock()
@@ -95,7 +95,7 @@ func (r *connReader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 		return false
 	}
 	x.stopAwaitingRequest()
-	r.streamsNeedingDeadline = removeStream(r.streamsNeedingDeadline, x)
+	r.streamsNeedingDeadlineTimer = removeStream(r.streamsNeedingDeadlineTimer, x)
 	x.recvBuf.receivedEndStream, x.recvBuf.recvWindowBytes, x.recvBuf.unreadBytes = true, 0, messageOverheadBytes+len(message)
 	x.markRequestComplete()
 	x.markHandlerRunning()
@@ -147,10 +147,10 @@ func (x *stream) recycle() {
 	}
 }
 
-// ContinueOnWorker calls the function rest on a worker goroutine, where it may block, and ends the RPC with
+// HandOffToWorker calls the function rest on a worker goroutine, where it may block, and ends the RPC with
 // its result. rest receives the same context as a regular handler, and the CancelListener is no longer
-// called. If the client has already reset the stream, ContinueOnWorker ends the RPC and returns false.
-func (d *DeferredCall) ContinueOnWorker(rest func(context.Context) (response any, err error)) bool {
+// called. If the client has already reset the stream, HandOffToWorker ends the RPC and returns false.
+func (d *DeferredCall) HandOffToWorker(rest func(context.Context) (response any, err error)) bool {
 	x, c := (*stream)(d), d.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,7 +158,7 @@ func (d *DeferredCall) ContinueOnWorker(rest func(context.Context) (response any
 		x.onHandlerReturned()
 		return false
 	}
-	x.cancelListener, x.continuedOnWorker = nil, true
+	x.cancelListener, x.handedOffToWorker = nil, true
 	x.ensureContext()
 	c.server.workers.submit(workerTaskFunc(func() {
 		response, err := rest(x.handlerContext())

@@ -39,7 +39,7 @@ func TestInlineHandler(t *testing.T) {
 			}
 		}
 	}
-	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.unreadResponseBytes != 0 || u.abandonedHandlerCount != 0 || u.incompleteRequestCount != 0 {
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.fullyReceivedRequestBytes != 0 || u.unreadResponseBytes != 0 || u.handlersRunningAfterReset != 0 || u.incompleteRequestCount != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
@@ -79,12 +79,12 @@ func TestRespondAfterConnectionCloses(t *testing.T) {
 	w.must(w.nc.Close())
 	<-forgotten
 	held.Respond(&pb.DeleteRangeResponse{}, nil)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlerCount == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.handlersRunningAfterReset == 0 && u.requestBytes == 0 })
 }
 
-// If the client cancels after ContinueOnWorker, the CancelListener must not end the RPC, because the handler
+// If the client cancels after HandOffToWorker, the CancelListener must not end the RPC, because the handler
 // counts against the connection's limits until it returns. NotifyOnCancel may be called before or after
-// ContinueOnWorker.
+// HandOffToWorker.
 func TestCancelAfterContinue(t *testing.T) {
 	forget := func(d *DeferredCall) {
 		d.NotifyOnCancel(cancelListenerFunc(func() { d.Respond(nil, context.Canceled) }))
@@ -99,7 +99,7 @@ func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.Maintenance_Defragment_FullMethodName: func(context.Context) InlineHandler {
 			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				before(d)
-				d.ContinueOnWorker(func(context.Context) (any, error) {
+				d.HandOffToWorker(func(context.Context) (any, error) {
 					close(began)
 					<-release
 					return &pb.DefragmentResponse{}, nil
@@ -118,11 +118,11 @@ func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 	w.must(w.WriteData(3, true, emptyMessage))
 	w.readReply()
 	c := r.onlyConn(t)
-	if n := c.usageNow().abandonedHandlerCount; n != 1 {
+	if n := c.usageNow().handlersRunningAfterReset; n != 1 {
 		t.Errorf("%d handlers are counted", n)
 	}
 	close(release)
-	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().abandonedHandlerCount == 0 })
+	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().handlersRunningAfterReset == 0 })
 }
 
 type cancelCounter int
@@ -174,5 +174,5 @@ func TestRecycledStreamsGetOwnResponses(t *testing.T) {
 	}
 	clients.Wait()
 	c := r.onlyConn(t)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlerCount == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.handlersRunningAfterReset == 0 && u.requestBytes == 0 })
 }

@@ -25,7 +25,7 @@ type keepaliveState struct {
 	sentDataSinceClientPing bool
 	// lastServerPingOffset is the time of the server's last keepalive ping, as an offset from conn.createdAt.
 	// It is 0 if the client has sent data since that ping.
-	lastServerPingElapsed time.Duration
+	lastServerPingOffset time.Duration
 	// checkTimer calls checkKeepalive when the next ping or its timeout is due.
 	checkTimer *time.Timer
 }
@@ -69,19 +69,19 @@ func (r *connReader) handlePing(f *http2.PingFrame) error {
 // not respond.
 func (c *conn) checkKeepalive() {
 	c.mu.Lock()
-	k, now, lastRead := &c.server.opts.Keepalive, time.Since(c.createdAt), time.Duration(c.lastReadElapsedNanos.Load())
-	if lastRead >= c.keepalive.lastServerPingElapsed {
-		c.keepalive.lastServerPingElapsed = 0
+	k, now, lastRead := &c.server.opts.Keepalive, time.Since(c.createdAt), time.Duration(c.lastReadOffsetNanos.Load())
+	if lastRead >= c.keepalive.lastServerPingOffset {
+		c.keepalive.lastServerPingOffset = 0
 	}
-	dead := c.keepalive.lastServerPingElapsed > 0 && now-c.keepalive.lastServerPingElapsed >= k.Timeout
+	dead := c.keepalive.lastServerPingOffset > 0 && now-c.keepalive.lastServerPingOffset >= k.Timeout
 	switch {
 	case c.closed || dead:
-	case c.keepalive.lastServerPingElapsed > 0:
-		c.keepalive.checkTimer.Reset(k.Timeout - (now - c.keepalive.lastServerPingElapsed))
+	case c.keepalive.lastServerPingOffset > 0:
+		c.keepalive.checkTimer.Reset(k.Timeout - (now - c.keepalive.lastServerPingOffset))
 	case now-lastRead < k.Time:
 		c.keepalive.checkTimer.Reset(k.Time - (now - lastRead))
 	default:
-		c.keepalive.lastServerPingElapsed = now
+		c.keepalive.lastServerPingOffset = now
 		c.queueFrame(func(fr *http2.Framer) error { return fr.WritePing(false, [8]byte{}) })
 		c.scheduleWrite()
 		c.keepalive.checkTimer.Reset(k.Timeout)

@@ -26,9 +26,9 @@ const (
 	maxCachedHeaders = 64
 	// maxCachedHeaderBytes limits the total size of the parsed request headers that a connection caches.
 	maxCachedHeaderBytes = 16 << 10
-	// maxReusedHeaderFields is the largest capacity of the connReader.headerFields slice that is kept for the
+	// maxRetainedHeaderFields is the largest capacity of the connReader.headerFields slice that is kept for the
 	// next request. A larger slice is freed.
-	maxReusedHeaderFields = 64
+	maxRetainedHeaderFields = 64
 )
 
 // connReader is the state of the goroutine that reads a connection. No other goroutine uses it.
@@ -61,9 +61,9 @@ type connReader struct {
 	headerBlockCache    headerBlockCache
 	// bytesSinceWindowUpdate is the data received since the last WINDOW_UPDATE for the connection.
 	bytesSinceWindowUpdate int
-	// streamsNeedingDeadline holds new RPCs that have a deadline but whose request has not fully arrived.
-	// watchDeadlines starts their deadline timers once all buffered frames are processed.
-	streamsNeedingDeadline []*stream
+	// streamsNeedingDeadlineTimer holds new RPCs that have a deadline but whose request has not fully arrived.
+	// armDeadlineTimers starts their deadline timers once all buffered frames are processed.
+	streamsNeedingDeadlineTimer []*stream
 
 	// handleFrame runs under conn.mu, and records in these fields the work that processFrame must do after
 	// releasing the lock: start an RPC's handler, cancel one, or serve an RPC on this goroutine.
@@ -142,7 +142,7 @@ func (r *connReader) handleError(err error) bool {
 func (r *connReader) processFrame(f http2.Frame) error {
 	c := r.conn
 	c.mu.Lock()
-	if c.writeBufLen() > pauseReadThresholdBytes {
+	if c.writeBufLen() > writeBufferHighWatermarkBytes {
 		c.waitForWriteBufferSpace()
 	}
 	// Do not start an RPC on a closed connection: closing has already canceled all RPCs, so a new one would
@@ -153,7 +153,7 @@ func (r *connReader) processFrame(f http2.Frame) error {
 	}
 	r.admitNewCall()
 	if !r.hasNextFrame() {
-		r.watchDeadlines()
+		r.armDeadlineTimers()
 		c.flushBeforeRead()
 	}
 	c.mu.Unlock()
@@ -176,11 +176,11 @@ func (r *connReader) processFrame(f http2.Frame) error {
 	return err
 }
 
-// waitForWriteBufferSpace blocks until the write buffer is below pauseReadThresholdBytes. If that takes longer than
+// waitForWriteBufferSpace blocks until the write buffer is below writeBufferHighWatermarkBytes. If that takes longer than
 // SendTimeout, the client is dead or never reads, and the connection is closed. The caller holds mu.
 func (c *conn) waitForWriteBufferSpace() {
 	defer time.AfterFunc(c.server.opts.SendTimeout, c.close).Stop()
-	for c.writeBufLen() > pauseReadThresholdBytes && !c.closed {
+	for c.writeBufLen() > writeBufferHighWatermarkBytes && !c.closed {
 		c.scheduleWrite()
 		c.writeBufTakenCond.Wait()
 	}
@@ -196,14 +196,14 @@ func (r *connReader) admitNewCall() {
 
 // armDeadlineTimers starts the deadline timers of new RPCs whose request has not fully arrived. It runs only
 // after all buffered frames are processed, because most requests are complete by then and need no timer.
-func (r *connReader) watchDeadlines() {
-	for i, x := range r.streamsNeedingDeadline {
+func (r *connReader) armDeadlineTimers() {
+	for i, x := range r.streamsNeedingDeadlineTimer {
 		if x.awaitingRequest {
-			x.watchDeadline()
+			x.armDeadlineTimer()
 		}
-		r.streamsNeedingDeadline[i] = nil
+		r.streamsNeedingDeadlineTimer[i] = nil
 	}
-	r.streamsNeedingDeadline = r.streamsNeedingDeadline[:0]
+	r.streamsNeedingDeadlineTimer = r.streamsNeedingDeadlineTimer[:0]
 }
 
 // serveInlineMessage responds to a message of a streaming RPC on the goroutine that reads the connection,
@@ -355,7 +355,7 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 	if want := x.reqHeader.contentLength; want >= 0 && (x.receivedBytes > want || f.StreamEnded() && x.receivedBytes < want) {
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeProtocol}
 	}
-	if message, ok := x.extractInlineMessage(f); ok {
+	if message, ok := x.extractMessageForInlineHandler(f); ok {
 		x.updateRequestMemoryUsage()
 		c.extendRecvWindow(x)
 		r.streamToServeInline, r.inlineMessage = x, message
@@ -373,7 +373,7 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 		return nil
 	}
 	x.updateRequestMemoryUsage()
-	if err := c.checkRequestBytes(x); err != nil {
+	if err := c.checkRequestMemoryLimit(x); err != nil {
 		return err
 	}
 	if f.StreamEnded() {
@@ -387,10 +387,10 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 	return nil
 }
 
-// extractInlineMessage returns the gRPC message in a DATA frame if the reader goroutine may respond to it
+// extractMessageForInlineHandler returns the gRPC message in a DATA frame if the reader goroutine may respond to it
 // without waking the RPC's handler (see SetInlineMessageHandler). That is not allowed while earlier responses
 // are unsent, because the reader goroutine must not block on a slow client.
-func (x *stream) extractInlineMessage(f *http2.DataFrame) ([]byte, bool) {
+func (x *stream) extractMessageForInlineHandler(f *http2.DataFrame) ([]byte, bool) {
 	if x.inlineMessageHandler == nil || !x.isBlockedInRecvMsg || x.unsentBytes > 0 || f.StreamEnded() {
 		return nil, false
 	}
@@ -420,7 +420,7 @@ func (r *connReader) rejectStream(x *stream, st *status.Status) {
 // sendWindowUpdate lets the client send n more bytes on a stream, or on the connection if id is 0.
 func (c *conn) sendWindowUpdate(id uint32, n int) {
 	if !c.closed {
-		b := appendFrameHeader(c.writeBufContents(), 4, http2.FrameWindowUpdate, 0, id)
+		b := appendFrameHeader(c.ensureWriteBuffer(), 4, http2.FrameWindowUpdate, 0, id)
 		*c.writeBuf = binary.BigEndian.AppendUint32(b, uint32(n))
 	}
 }

@@ -27,7 +27,7 @@ const maxAcceptBackoff = time.Second
 type Options struct {
 	// Credentials performs the handshake of a connection and identifies the client.
 	Credentials credentials.TransportCredentials
-	// Codec encodes and decodes messages. If it also implements CopyingCodec, the server uses those faster
+	// Codec encodes and decodes messages. If it also implements FastPathCodec, the server uses those faster
 	// methods.
 	Codec encoding.CodecV2
 	// MaxRecvMessageBytes limits the size of a message from a client.
@@ -48,23 +48,23 @@ type Options struct {
 	// MaxUnbudgetedResponseBytes limits the total size, over all connections, of the unread responses that
 	// the response memory budget does not count, such as small ones. Above the limit, connections with many
 	// such responses start no new RPCs.
-	MaxUnreservedResponseBytes int64
+	MaxUnbudgetedResponseBytes int64
 	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
 	// the stream is reset, which frees the response's memory for others. The default is one minute.
 	SendTimeout time.Duration
-	// SendTimeoutStreamMethods lists the full names of the streaming methods to which SendTimeout also applies.
-	SendTimeoutStreamMethods []string
-	UnaryInterceptor         grpc.UnaryServerInterceptor
-	StreamInterceptor        grpc.StreamServerInterceptor
+	// StreamMethodsWithSendTimeout lists the full names of the streaming methods to which SendTimeout also applies.
+	StreamMethodsWithSendTimeout []string
+	UnaryInterceptor             grpc.UnaryServerInterceptor
+	StreamInterceptor            grpc.StreamServerInterceptor
 }
 
 // FastPathCodec is an optional interface for codecs that can encode some messages with fewer copies than
 // Marshal needs.
-type CopyingCodec interface {
-	// EncodeParts encodes a stream message as byte slices that are sent in order, or returns nil if it does
+type FastPathCodec interface {
+	// EncodeAsByteSlices encodes a stream message as byte slices that are sent in order, or returns nil if it does
 	// not support the message type. The first slice must not be modified until SendMsg returns, and the
 	// others must never be modified.
-	EncodeParts(m any) [][]byte
+	EncodeAsByteSlices(m any) [][]byte
 	// AppendSmallResponse appends the encoded response of a unary RPC to dst. It returns false if the response is not
 	// small.
 	AppendSmallResponse(dst []byte, m any) ([]byte, bool)
@@ -84,7 +84,7 @@ type registeredMethod struct {
 // before the first call of Serve.
 type Server struct {
 	opts              Options
-	copyingCodec      CopyingCodec // opts.Codec, or nil if that does not implement CopyingCodec
+	fastPathCodec     FastPathCodec // opts.Codec, or nil if that does not implement FastPathCodec
 	methodByFullName  map[string]*registeredMethod
 	serviceInfoByName map[string]grpc.ServiceInfo
 	httpHandler       http.Handler // nil if only gRPC is served
@@ -93,7 +93,7 @@ type Server struct {
 	connWaitGroup     sync.WaitGroup // counts the connection goroutines
 	// unbudgetedResponseBytes is the total size, over all connections, of the unread responses that the
 	// response memory budget does not count.
-	unreservedResponseBytes atomic.Int64
+	unbudgetedResponseBytes atomic.Int64
 
 	mu         sync.Mutex
 	listeners  map[net.Listener]struct{}
@@ -104,10 +104,10 @@ type Server struct {
 
 // NewServer returns a server without services.
 func NewServer(o Options) *Server {
-	copying, _ := o.Codec.(CopyingCodec)
+	copying, _ := o.Codec.(FastPathCodec)
 	o.SendTimeout = cmp.Or(o.SendTimeout, time.Minute)
 	return &Server{
-		opts: o, copyingCodec: copying, methodByFullName: map[string]*registeredMethod{}, serviceInfoByName: map[string]grpc.ServiceInfo{},
+		opts: o, fastPathCodec: copying, methodByFullName: map[string]*registeredMethod{}, serviceInfoByName: map[string]grpc.ServiceInfo{},
 		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{}, stoppingCh: make(chan struct{}),
 	}
 }

@@ -15,8 +15,8 @@ func (x *stream) Context() context.Context { return x.ctx }
 
 // SendMsg implements grpc.ServerStream. It blocks while the stream has more than maxUnsentBytesPerStream queued.
 func (x *stream) SendMsg(m any) error {
-	if copying := x.conn.server.copyingCodec; copying != nil && x.reqHeader.compressor == nil {
-		if parts := copying.EncodeParts(m); parts != nil {
+	if copying := x.conn.server.fastPathCodec; copying != nil && x.reqHeader.compressor == nil {
+		if parts := copying.EncodeAsByteSlices(m); parts != nil {
 			return x.sendMessageParts(parts)
 		}
 	}

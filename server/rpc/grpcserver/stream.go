@@ -57,28 +57,28 @@ type stream struct {
 	closed bool
 	// cancelListener, if not nil, is notified when the client resets the stream.
 	cancelListener CancelListener
-	// continuedOnWorker is set once DeferredCall.ContinueOnWorker has passed the RPC to a worker goroutine. Only
+	// handedOffToWorker is set once DeferredCall.HandOffToWorker has passed the RPC to a worker goroutine. Only
 	// that goroutine may then end the RPC.
-	continuedOnWorker bool
+	handedOffToWorker bool
 	isSendBlocked     bool  // the stream is in conn.sendBlockedStreams
 	sendWindowBytes   int64 // the stream's remaining flow control window for sending
 
 	// awaitingRequest is set while the RPC cannot start because its request is incomplete. handlerRunning is
-	// set while the handler runs. handlerAbandoned is set if the client reset the stream while the handler
+	// set while the handler runs. resetWhileHandlerRunning is set if the client reset the stream while the handler
 	// was running.
-	awaitingRequest, handlerRunning, handlerAbandoned bool
+	awaitingRequest, handlerRunning, resetWhileHandlerRunning bool
 	// stopDeadlineTimer cancels the timer that armDeadlineTimer started. It is nil if there is no such timer.
-	stopDeadlineWatch func() bool
+	stopDeadlineTimer func() bool
 	// receivedBytes is how much of the request body has arrived.
 	receivedBytes int64
 	// headerFieldBytes is the size of the request's header fields.
 	headerFieldBytes int
 	// accountedRequestBytes is this RPC's current share of conn.requestBytes. Once the request has fully
-	// arrived, it is also counted in conn.completeRequestBytes.
+	// arrived, it is also counted in conn.fullyReceivedRequestBytes.
 	accountedRequestBytes int
 	// hasLargeRecvWindow is set if the stream's receive window exceeds streamRecvWindowBytes. requestComplete is
 	// set once the whole request has arrived. awaitingWindowUpdate is set while the stream is in
-	// conn.streamsAwaitingWindow.
+	// conn.streamsAwaitingWindowUpdate.
 	hasLargeRecvWindow, requestComplete, awaitingWindowUpdate bool
 
 	// unsentData holds the data to send. The first unsentOffset bytes of its first buffer have already been sent.
@@ -87,10 +87,10 @@ type stream struct {
 	unsentBytes  int // the number of bytes left to send
 	// lastSendProgressOffset is used to detect a client that has stopped reading. It is the time, as an
 	// offset from conn.createdAt, at which unsentData was queued or last partly sent.
-	lastSendProgressElapsed time.Duration
+	lastSendProgressOffset time.Duration
 	// hasUnbudgetedResponse is set if no memory was reserved for the response in the response memory budget,
 	// so that it counts toward connResourceUsage.unbudgetedResponseBytes instead.
-	hasUnreservedResponse bool
+	hasUnbudgetedResponse bool
 }
 
 // ensureContext creates the RPC's context if it has none yet. The context is created lazily, because an RPC
@@ -157,7 +157,7 @@ func (x *stream) sendUnaryResponse(response any, err error, mayBlock bool) {
 	if x.cancel != nil { // cancel is nil if the RPC never needed a context
 		defer x.cancel()
 	}
-	if copying := x.conn.server.copyingCodec; err == nil && copying != nil && x.reqHeader.compressor == nil {
+	if copying := x.conn.server.fastPathCodec; err == nil && copying != nil && x.reqHeader.compressor == nil {
 		b := responseBufferPool.Get().(*[]byte)
 		defer responseBufferPool.Put(b)
 		var small bool
@@ -248,7 +248,7 @@ func (x *stream) sendHeaders() {
 		x.headersSent = true
 		c := x.conn
 		c.keepalive.sentDataSinceClientPing = true
-		out := c.writeBufContents()
+		out := c.ensureWriteBuffer()
 		block := c.headerEncoder.encodeHeaders(x.reqHeader, x.responseHeader)
 		*c.writeBuf = appendHeadersFrames(out, block, c.peerSettings.maxFrameBytes, 0, x.id)
 	}
@@ -286,7 +286,7 @@ func (x *stream) trySendNow(parts ...[]byte) bool {
 		return false
 	}
 	c := x.conn
-	out := append(appendFrameHeader(c.writeBufContents(), messagePrefixBytes+n, http2.FrameData, 0, x.id), 0)
+	out := append(appendFrameHeader(c.ensureWriteBuffer(), messagePrefixBytes+n, http2.FrameData, 0, x.id), 0)
 	out = binary.BigEndian.AppendUint32(out, uint32(n))
 	for _, p := range parts {
 		out = append(out, p...)
@@ -316,7 +316,7 @@ func (x *stream) queueMessage(data mem.BufferSlice) {
 	c := x.conn
 	if n += len(prefix); !x.canSendNow(n) {
 		if x.unsentBytes == 0 {
-			x.lastSendProgressElapsed = time.Since(c.createdAt)
+			x.lastSendProgressOffset = time.Since(c.createdAt)
 		}
 		if len(prefix) > 0 {
 			x.unsentData = append(x.unsentData, mem.SliceBuffer(slices.Clone(prefix)))
@@ -325,7 +325,7 @@ func (x *stream) queueMessage(data mem.BufferSlice) {
 		x.unsentBytes += n
 		return
 	}
-	out := append(appendFrameHeader(c.writeBufContents(), n, http2.FrameData, 0, x.id), prefix...)
+	out := append(appendFrameHeader(c.ensureWriteBuffer(), n, http2.FrameData, 0, x.id), prefix...)
 	for _, b := range data {
 		out = append(out, b.ReadOnlyData()...)
 		b.Free()
@@ -356,7 +356,7 @@ func (x *stream) sendUnsentData() {
 			}
 			return
 		}
-		*c.writeBuf = x.moveUnsentData(appendFrameHeader(c.writeBufContents(), int(n), http2.FrameData, 0, x.id), int(n))
+		*c.writeBuf = x.dequeueUnsentData(appendFrameHeader(c.ensureWriteBuffer(), int(n), http2.FrameData, 0, x.id), int(n))
 		x.consumeSendWindow(int(n))
 	}
 	signalNonBlocking(x.allDataSentCh)
@@ -365,12 +365,12 @@ func (x *stream) sendUnsentData() {
 	}
 }
 
-// moveUnsentData appends the next n bytes of unsent data to out.
-func (x *stream) moveUnsentData(out []byte, n int) []byte {
+// dequeueUnsentData appends the next n bytes of unsent data to out.
+func (x *stream) dequeueUnsentData(out []byte, n int) []byte {
 	x.unsentBytes -= n
-	x.lastSendProgressElapsed = time.Since(x.conn.createdAt)
+	x.lastSendProgressOffset = time.Since(x.conn.createdAt)
 	if x.finalStatus != nil {
-		x.releaseUnreadResponse(n)
+		x.subtractUnreadResponseBytes(n)
 	}
 	for n > 0 {
 		b := x.unsentData[0].ReadOnlyData()[x.unsentOffset:]
@@ -400,7 +400,7 @@ func (x *stream) sendStatusAndClose() {
 	if !x.headersSent {
 		httpStatus = x.reqHeader.rejectionHTTPStatus
 	}
-	out := c.writeBufContents()
+	out := c.ensureWriteBuffer()
 	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeTrailers(httpStatus, x.reqHeader, x.finalStatus, x.responseTrailer), c.peerSettings.maxFrameBytes, http2.FlagHeadersEndStream, x.id)
 	if !x.recvBuf.receivedEndStream {
 		c.queueRSTStream(x.id, http2.ErrCodeNo)
@@ -425,7 +425,7 @@ func (x *stream) closeWithoutSending() {
 	x.closed = true
 	x.stopAwaitingRequest()
 	if x.finalStatus != nil {
-		x.releaseUnreadResponse(x.unsentBytes)
+		x.subtractUnreadResponseBytes(x.unsentBytes)
 	}
 	if len(x.unsentData) > 0 {
 		x.unsentData.Free()
@@ -435,11 +435,11 @@ func (x *stream) closeWithoutSending() {
 		x.isSendBlocked, c.sendBlockedStreams = false, removeStream(c.sendBlockedStreams, x)
 	}
 	if x.awaitingWindowUpdate {
-		x.awaitingWindowUpdate, c.streamsAwaitingWindow = false, removeStream(c.streamsAwaitingWindow, x)
+		x.awaitingWindowUpdate, c.streamsAwaitingWindowUpdate = false, removeStream(c.streamsAwaitingWindowUpdate, x)
 	}
 	if x.handlerRunning {
-		x.handlerAbandoned = true
-		c.abandonedHandlerCount++
+		x.resetWhileHandlerRunning = true
+		c.handlersRunningAfterReset++
 		x.recvBuf.messages = nil
 	} else {
 		c.streamsAwaitingAdmission = removeStream(c.streamsAwaitingAdmission, x)
@@ -452,7 +452,7 @@ func (x *stream) closeWithoutSending() {
 // notifies its CancelListener. The caller must not hold conn.mu.
 func (x *stream) cancelHandler() {
 	x.conn.mu.Lock()
-	listener, unwatch, cancel := x.cancelListener, x.stopDeadlineWatch, x.cancel
+	listener, unwatch, cancel := x.cancelListener, x.stopDeadlineTimer, x.cancel
 	x.conn.mu.Unlock()
 	if unwatch != nil {
 		unwatch()

@@ -13,47 +13,47 @@ const (
 	maxSmallResponseBytes = 16<<10 + messagePrefixBytes
 	// unbudgetedBytesAllowedPerConn is how many bytes of small responses a client may always leave unread on
 	// a connection, even if the server-wide limit Options.MaxUnbudgetedResponseBytes is exceeded.
-	unreservedBytesPerConn = 64 << 10
+	unbudgetedBytesAllowedPerConn = 64 << 10
 )
 
 // trackUnreadResponse adds the unsent bytes of a finished RPC's response to the connection's total of unread
 // responses, which is limited by maxUnreadResponseBytes.
 func (x *stream) trackUnreadResponse() {
 	x.conn.unreadResponseBytes += x.unsentBytes
-	if x.hasUnreservedResponse = x.reqHeader.isPlainHTTP || x.reqHeader.compressor != nil || x.unsentBytes <= maxSmallResponseBytes; x.hasUnreservedResponse {
-		x.conn.addUnreservedBytes(x.unsentBytes)
+	if x.hasUnbudgetedResponse = x.reqHeader.isPlainHTTP || x.reqHeader.compressor != nil || x.unsentBytes <= maxSmallResponseBytes; x.hasUnbudgetedResponse {
+		x.conn.addUnbudgetedResponseBytes(x.unsentBytes)
 	}
 }
 
-// releaseUnreadResponse subtracts n bytes from the connection's count of unread responses, after they were
+// subtractUnreadResponseBytes subtracts n bytes from the connection's count of unread responses, after they were
 // sent or discarded.
-func (x *stream) releaseUnreadResponse(n int) {
+func (x *stream) subtractUnreadResponseBytes(n int) {
 	x.conn.unreadResponseBytes -= n
-	if x.hasUnreservedResponse {
-		x.conn.addUnreservedBytes(-n)
+	if x.hasUnbudgetedResponse {
+		x.conn.addUnbudgetedResponseBytes(-n)
 	}
 }
 
-func (c *conn) addUnreservedBytes(n int) {
-	c.unreservedResponseBytes += n
-	c.server.unreservedResponseBytes.Add(int64(n))
+func (c *conn) addUnbudgetedResponseBytes(n int) {
+	c.unbudgetedResponseBytes += n
+	c.server.unbudgetedResponseBytes.Add(int64(n))
 }
 
 // hasSendTimeout reports whether the stream is reset if its client stops reading for Options.SendTimeout. The
 // timeout frees the memory of responses that clients normally read immediately. It does not apply to watches,
 // which a client may read at its own pace.
 func (x *stream) hasSendTimeout() bool {
-	return x.reqHeader.isPlainHTTP || x.finalStatus != nil && x.isUnary() || slices.Contains(x.conn.server.opts.SendTimeoutStreamMethods, x.reqHeader.method.fullName)
+	return x.reqHeader.isPlainHTTP || x.finalStatus != nil && x.isUnary() || slices.Contains(x.conn.server.opts.StreamMethodsWithSendTimeout, x.reqHeader.method.fullName)
 }
 
 // armSendTimeout starts the timer that resets streams whose client has stopped reading.
 func (c *conn) armSendTimeout() {
 	if c.sendTimeoutTimer == nil {
-		c.sendTimeoutTimer = time.AfterFunc(c.server.opts.SendTimeout, c.resetStalledResponses)
+		c.sendTimeoutTimer = time.AfterFunc(c.server.opts.SendTimeout, c.resetStreamsPastSendTimeout)
 	}
 }
 
-func (c *conn) resetStalledResponses() {
+func (c *conn) resetStreamsPastSendTimeout() {
 	c.mu.Lock()
 	now, longest := time.Since(c.createdAt), time.Duration(-1)
 	var stuck []*stream
@@ -61,7 +61,7 @@ func (c *conn) resetStalledResponses() {
 		if !x.hasSendTimeout() {
 			continue
 		}
-		if idle := now - x.lastSendProgressElapsed; idle < c.server.opts.SendTimeout {
+		if idle := now - x.lastSendProgressOffset; idle < c.server.opts.SendTimeout {
 			longest = max(longest, idle)
 		} else {
 			stuck = append(stuck, x)
@@ -72,7 +72,7 @@ func (c *conn) resetStalledResponses() {
 		c.resetRPCStream(x, http2.ErrCodeInternal)
 	}
 	if c.sendTimeoutTimer = nil; longest >= 0 {
-		c.sendTimeoutTimer = time.AfterFunc(c.server.opts.SendTimeout-longest, c.resetStalledResponses)
+		c.sendTimeoutTimer = time.AfterFunc(c.server.opts.SendTimeout-longest, c.resetStreamsPastSendTimeout)
 	}
 	if len(stuck) > 0 {
 		c.admitWaitingRPCs()

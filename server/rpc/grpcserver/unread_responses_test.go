@@ -88,8 +88,8 @@ func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 // limit, it must read them before its next RPC starts.
 func TestUnreservedResponseLimit(t *testing.T) {
 	const size = 8 << 10
-	const calls = 2 * unreservedBytesPerConn / size
-	r := startWith(t, func(o *Options) { o.MaxUnreservedResponseBytes = unreservedBytesPerConn * 3 / 2 })
+	const calls = 2 * unbudgetedBytesAllowedPerConn / size
+	r := startWith(t, func(o *Options) { o.MaxUnbudgetedResponseBytes = unbudgetedBytesAllowedPerConn * 3 / 2 })
 	clients := []*rawClient{dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}), dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})}
 	blocked := 0
 	for _, w := range clients {
@@ -101,7 +101,7 @@ func TestUnreservedResponseLimit(t *testing.T) {
 		}
 	}
 	s := r.server.(*Server)
-	if n := s.unreservedResponseBytes.Load(); n < unreservedBytesPerConn*3/2 || n > unreservedBytesPerConn*5/2+2*size {
+	if n := s.unbudgetedResponseBytes.Load(); n < unbudgetedBytesAllowedPerConn*3/2 || n > unbudgetedBytesAllowedPerConn*5/2+2*size {
 		t.Errorf("%d bytes wait", n)
 	}
 	w := clients[0]
@@ -113,5 +113,5 @@ func TestUnreservedResponseLimit(t *testing.T) {
 		}
 	}
 	w.must(clients[1].nc.Close())
-	eventually(t, "nothing is counted", func() bool { return s.unreservedResponseBytes.Load() == 0 })
+	eventually(t, "nothing is counted", func() bool { return s.unbudgetedResponseBytes.Load() == 0 })
 }

@@ -54,7 +54,7 @@ type GatewayTarget struct {
 	CheckClientCert func(*tls.ConnectionState) error
 	// HasCommonNameIdentity reports whether the client presents a certificate whose common name would
 	// authenticate it over gRPC. The gateway cannot forward that identity, so it rejects such requests.
-	IgnoresCommonName func(*tls.ConnectionState) bool
+	HasCommonNameIdentity func(*tls.ConnectionState) bool
 }
 
 // NewGateway creates a JSON gateway to the gRPC services of g. defaultTarget is the keyspace that ServeHTTP
@@ -72,7 +72,7 @@ func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget GatewayT
 	}
 	mux := newGatewayMux()
 	w := &Gateway{
-		defaultTarget: defaultTarget, responseBudget: responses, httpHandler: withWebSockets(withResponseAborts(mux), l),
+		defaultTarget: defaultTarget, responseBudget: responses, httpHandler: withWebSockets(withWriteTimeoutAndCertCheck(mux), l),
 		inProcessListener: lis, grpcConn: conn, serveDoneCh: make(chan struct{}),
 	}
 	for _, register := range []func(context.Context, *runtime.ServeMux, *grpc.ClientConn) error{
@@ -115,9 +115,9 @@ func withWebSockets(h http.Handler, l *slog.Logger) http.Handler {
 		wsproxy.WithLogger(websocketLogger{l}))
 }
 
-// withResponseAborts aborts a response if the client stops reading it, or if the keyspace no longer trusts the
+// withWriteTimeoutAndCertCheck aborts a response if the client stops reading it, or if the keyspace no longer trusts the
 // client.
-func withResponseAborts(next http.Handler) http.Handler {
+func withWriteTimeoutAndCertCheck(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
 		timed := newDeadlineWriter(to, sendTimeout)
 		defer timed.clearDeadline()
@@ -220,7 +220,9 @@ func streamClientInterceptor(ctx context.Context, d *grpc.StreamDesc, conn *grpc
 }
 
 // IsGatewayPeer reports whether an RPC arrived over the gateway's in-process connection.
-func IsGatewayPeer(p *peer.Peer) bool { return p.Addr != nil && p.Addr.Network() == gatewayNetwork }
+func IsGatewayPeer(p *peer.Peer) bool {
+	return p.Addr != nil && p.Addr.Network() == inProcessNetworkName
+}
 
 // GatewayRequestUsedTLS reports whether the HTTP request behind a gateway RPC arrived over TLS. It reads gRPC
 // metadata that any client can set, so check IsGatewayPeer first.
@@ -228,8 +230,8 @@ func GatewayRequestUsedTLS(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, headerArrivedOverTLS)) > 0
 }
 
-// gatewayNetwork is the network name of bufconn addresses.
-const gatewayNetwork = "bufconn"
+// inProcessNetworkName is the network name of bufconn addresses.
+const inProcessNetworkName = "bufconn"
 
 // ServeHTTP serves the default keyspace, under /v3/ and the legacy prefix /v3beta/.
 func (w *Gateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
@@ -249,7 +251,7 @@ func (w *Gateway) ServeKeyspace(rw http.ResponseWriter, r *http.Request, target 
 	if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
 		r.URL.Path = "/v3/" + rest
 	}
-	if target.IgnoresCommonName(r.TLS) {
+	if target.HasCommonNameIdentity(r.TLS) {
 		http.Error(rw, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
 		return
 	}

@@ -12,57 +12,57 @@ import (
 // A put with ignore_value reuses the key's current value. The request is small, but every member writes the
 // value again, so the value counts as if the request contained it.
 
-// HasIgnoreValuePut reports whether a request contains a put with ignore_value.
-func HasIgnoreValuePut(r proto.Message) bool {
+// HasPutWithIgnoreValue reports whether a request contains a put with ignore_value.
+func HasPutWithIgnoreValue(r proto.Message) bool {
 	switch r := r.(type) {
 	case *pb.PutRequest:
 		return r.GetIgnoreValue()
 	case *pb.TxnRequest:
-		return slices.ContainsFunc(r.GetSuccess(), opHasIgnoreValuePut) || slices.ContainsFunc(r.GetFailure(), opHasIgnoreValuePut)
+		return slices.ContainsFunc(r.GetSuccess(), opHasPutWithIgnoreValue) || slices.ContainsFunc(r.GetFailure(), opHasPutWithIgnoreValue)
 	}
 	return false
 }
 
-func opHasIgnoreValuePut(op *pb.RequestOp) bool {
-	return HasIgnoreValuePut(op.GetRequestPut()) || HasIgnoreValuePut(op.GetRequestTxn())
+func opHasPutWithIgnoreValue(op *pb.RequestOp) bool {
+	return HasPutWithIgnoreValue(op.GetRequestPut()) || HasPutWithIgnoreValue(op.GetRequestTxn())
 }
 
 // ReusedValueTotals is the number and total size of the stored values that a request writes again because its
 // puts set ignore_value.
-type IgnoreValueTotals struct{ Count, Bytes int }
+type ReusedValueTotals struct{ Count, Bytes int }
 
 // SumReusedValuesInTxn returns the number and total size of the stored values that a transaction would write
 // again because its puts set ignore_value. Of the success and failure branches, it counts the one that writes
 // more bytes.
-func SumIgnoreValuesInTxn(kv *mvcc.Store, r *pb.TxnRequest) (IgnoreValueTotals, error) {
-	success, err := sumIgnoreValuesInOps(kv, r.Success)
+func SumReusedValuesInTxn(kv *mvcc.Store, r *pb.TxnRequest) (ReusedValueTotals, error) {
+	success, err := sumReusedValuesInOps(kv, r.Success)
 	if err != nil {
-		return IgnoreValueTotals{}, err
+		return ReusedValueTotals{}, err
 	}
-	failure, err := sumIgnoreValuesInOps(kv, r.Failure)
+	failure, err := sumReusedValuesInOps(kv, r.Failure)
 	if failure.Bytes > success.Bytes {
 		return failure, err
 	}
 	return success, err
 }
 
-func sumIgnoreValuesInOps(kv *mvcc.Store, ops []*pb.RequestOp) (sum IgnoreValueTotals, err error) {
+func sumReusedValuesInOps(kv *mvcc.Store, ops []*pb.RequestOp) (sum ReusedValueTotals, err error) {
 	for _, op := range ops {
-		var n IgnoreValueTotals
+		var n ReusedValueTotals
 		if put := op.GetRequestPut(); put.GetIgnoreValue() {
-			n, err = sumIgnoreValuesInPut(kv, put)
+			n, err = sumReusedValuesInPut(kv, put)
 		} else if inner := op.GetRequestTxn(); inner != nil {
-			n, err = SumIgnoreValuesInTxn(kv, inner)
+			n, err = SumReusedValuesInTxn(kv, inner)
 		}
 		if err != nil {
-			return IgnoreValueTotals{}, err
+			return ReusedValueTotals{}, err
 		}
 		sum.Count, sum.Bytes = sum.Count+n.Count, sum.Bytes+n.Bytes
 	}
 	return sum, nil
 }
 
-func sumIgnoreValuesInPut(kv *mvcc.Store, put *pb.PutRequest) (n IgnoreValueTotals, err error) {
+func sumReusedValuesInPut(kv *mvcc.Store, put *pb.PutRequest) (n ReusedValueTotals, err error) {
 	r, err := kv.Range(put.Key, nil, mvcc.RangeOptions{})
 	for _, pair := range r.KVs {
 		n.Count, n.Bytes = 1, len(pair.Value)

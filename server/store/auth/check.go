@@ -73,12 +73,12 @@ func (s *State) CheckWrite(caller Identity, key, end []byte) error {
 // end means unbounded.
 func (s *State) UnwritableRanges(caller Identity) iter.Seq2[[]byte, []byte] {
 	if s.CheckWrite(caller, nil, []byte{0}) == nil {
-		return mergedKeyRanges{{unbounded: true}}.forEachGap
+		return mergedKeyRanges{{unbounded: true}}.forEachUncoveredRange
 	}
 	if _, known := s.usersByName[caller.User]; !known || caller.Revision == 0 || caller.Revision < s.revision {
-		return mergedKeyRanges(nil).forEachGap
+		return mergedKeyRanges(nil).forEachUncoveredRange
 	}
-	return s.keyRangesByUser[caller.User].rangesForPermissionType(authpb.Permission_WRITE).forEachGap
+	return s.keyRangesByUser[caller.User].rangesForPermissionType(authpb.Permission_WRITE).forEachUncoveredRange
 }
 
 // CheckAdmin returns an error if authentication is enabled and the caller lacks the root role.
@@ -171,7 +171,7 @@ func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeysFunc) 
 	if !s.enabled {
 		return nil
 	}
-	keys = leaseKeysOncePerLease(keys)
+	keys = deduplicateLeaseLookups(keys)
 	for _, c := range t.Compare {
 		if err := s.CheckRead(caller, c.Key, c.RangeEnd); err != nil {
 			return err
@@ -189,7 +189,7 @@ func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeysFunc) 
 
 // deduplicateLeaseLookups wraps keys so that repeated calls for the same lease return no keys. A transaction
 // with many puts on one lease then checks the permissions for that lease's keys only once.
-func leaseKeysOncePerLease(keys LeaseKeysFunc) LeaseKeysFunc {
+func deduplicateLeaseLookups(keys LeaseKeysFunc) LeaseKeysFunc {
 	var seen map[int64]bool // allocated lazily, because few transactions use a lease
 	return func(id int64) [][]byte {
 		if seen[id] {

@@ -80,7 +80,7 @@ func (list mergedKeyRanges) covers(s keyRange) bool {
 
 // forEachUncoveredRange calls yield for each key range that the list does not cover. A nil upper bound means
 // unbounded.
-func (list mergedKeyRanges) forEachGap(yield func(from, to []byte) bool) {
+func (list mergedKeyRanges) forEachUncoveredRange(yield func(from, to []byte) bool) {
 	from := ""
 	for _, s := range list {
 		if from < s.from && !yield([]byte(from), []byte(s.from)) || s.unbounded {

@@ -96,7 +96,7 @@ func indexOfPermissionWithKey(perms []*authpb.Permission, key []byte) int {
 //
 // ReplacePermission does not have this problem, but the first MetaStore release cannot apply it. While
 // members of that release may be in the cluster, the caller revokes the old permission first.
-func (s *State) GrantLeavesDuplicate(role string, p *authpb.Permission) bool {
+func (s *State) GrantWouldDuplicatePermission(role string, p *authpb.Permission) bool {
 	r, ok := s.rolesByName[role]
 	if !ok || p == nil {
 		return false

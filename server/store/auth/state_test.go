@@ -169,7 +169,7 @@ func TestRevisions(t *testing.T) {
 	}
 }
 
-// GrantLeavesDuplicate detects a permission that a grant would not replace.
+// GrantWouldDuplicatePermission detects a permission that a grant would not replace.
 func TestHiddenPermissions(t *testing.T) {
 	k := enabled(t)
 	k.must(addRole("many"))
@@ -180,7 +180,7 @@ func TestHiddenPermissions(t *testing.T) {
 		role, key, end string
 		want           bool
 	}{{"many", "a", "", false}, {"many", "a", "c", true}, {"many", "b", "", false}, {"many", "a", "d", false}, {"no", "a", "c", false}} {
-		if got := k.GrantLeavesDuplicate(c.role, perm(read, c.key, c.end)); got != c.want {
+		if got := k.GrantWouldDuplicatePermission(c.role, perm(read, c.key, c.end)); got != c.want {
 			t.Errorf("%v: got %v", c, got)
 		}
 	}

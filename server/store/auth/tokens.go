@@ -26,7 +26,7 @@ type SimpleTokenStore struct {
 	mu               sync.Mutex
 	entriesByToken   map[string]*simpleToken
 	lastExpiryScanAt time.Time
-	// wasCleared is set once Clear was called, so that InheritFrom does not bring back invalidated tokens.
+	// wasCleared is set once Clear was called, so that CopyTokensFrom does not bring back invalidated tokens.
 	wasCleared bool
 }
 
@@ -53,7 +53,7 @@ func (t *SimpleTokenStore) NewEmptyWithSameTTL() *SimpleTokenStore {
 // CopyTokensFrom copies the tokens of another store into t, for example after a keyspace has moved to another
 // Raft group. The copied tokens must have been issued before any change to t. Nothing is copied if t.Clear
 // has been called.
-func (t *SimpleTokenStore) InheritFrom(from *SimpleTokenStore) {
+func (t *SimpleTokenStore) CopyTokensFrom(from *SimpleTokenStore) {
 	from.mu.Lock()
 	all := make(map[string]simpleToken, len(from.entriesByToken))
 	for token, s := range from.entriesByToken {

@@ -60,10 +60,10 @@ func TestInheritedTokens(t *testing.T) {
 	from.AddToken("w.1", k.SnapshotUser("w"))
 	from.AddToken("root.2", k.SnapshotUser("root"))
 	now := from.NewEmptyWithSameTTL()
-	now.InheritFrom(from)
+	now.CopyTokensFrom(from)
 	k.must(op((*State).ChangePassword, &pb.AuthUserChangePasswordRequest{Name: "w", HashedPassword: "dHdv"}))
 	now.InvalidateUser("w")
-	now.InheritFrom(from)
+	now.CopyTokensFrom(from)
 	if user, ok := now.LookupUser("w.1", k.State); ok {
 		t.Errorf("a token from before the new password stands for %s", user)
 	}
@@ -71,7 +71,7 @@ func TestInheritedTokens(t *testing.T) {
 		t.Errorf("the token of another user stands for %q, %v", user, ok)
 	}
 	now.Clear()
-	now.InheritFrom(from)
+	now.CopyTokensFrom(from)
 	if _, ok := now.LookupUser("root.2", k.State); ok {
 		t.Error("a token is back after all had ended")
 	}

@@ -140,7 +140,7 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 		if size := proto.Size(answer); size > maxBytes+500 {
 			t.Fatalf("an answer has %d bytes where %d are wanted", size, maxBytes)
 		}
-		if !answer.More && c.HasAllKeys() {
+		if !answer.More && c.HasReceivedAllKeys() {
 			moments++
 			m.wantSame(c)
 		}

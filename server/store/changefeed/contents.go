@@ -31,8 +31,8 @@ type Replayer struct {
 	opts ReplayerOptions
 	// generationByOriginalKeyspaceID holds the current rowGeneration of each retained keyspace, keyed by the
 	// ID that the keyspace was created with.
-	generationByKeyspaceOrigin map[uint32]*rowGeneration
-	lastGenerationID           uint32
+	generationByOriginalKeyspaceID map[uint32]*rowGeneration
+	lastGenerationID               uint32
 	// keySorter sorts the rows of all keyspaces by key, encoded in the format described in record.go.
 	keySorter externalSorter
 	// compactedRecords holds the live rows, sorted by key, as of the last call to dropObsoleteRows.
@@ -46,7 +46,7 @@ type Replayer struct {
 type ReplayerOptions struct {
 	// ShouldRetainKeyspace reports whether to retain the keys of a keyspace, given the ID that the keyspace
 	// was created with. If the function is nil, all keyspaces are retained.
-	ShouldRetainKeyspace func(origin uint32) bool
+	ShouldRetainKeyspace func(originalID uint32) bool
 	// TempDir is the directory for temporary files, or empty for the system default. No files are created as
 	// long as the data is small enough for the sort buffers.
 	TempDir string
@@ -70,7 +70,7 @@ type rowGeneration struct {
 // NewReplayer returns an empty Replayer. The caller must close it.
 func NewReplayer(o ReplayerOptions) *Replayer {
 	empty := externalSorter{tempDir: o.TempDir, maxBufferBytes: sortBufferBytes}
-	return &Replayer{opts: o, generationByKeyspaceOrigin: map[uint32]*rowGeneration{}, keySorter: empty, compactedRecords: &recordSpool{}, revisionSorter: empty}
+	return &Replayer{opts: o, generationByOriginalKeyspaceID: map[uint32]*rowGeneration{}, keySorter: empty, compactedRecords: &recordSpool{}, revisionSorter: empty}
 }
 
 // Close releases the buffers and temporary files.
@@ -79,17 +79,17 @@ func (c *Replayer) Close() error { return errors.Join(c.keySorter.close(), c.rev
 // ApplyResponse applies the next change feed response to the reconstructed keyspaces.
 func (c *Replayer) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
-		clear(c.generationByKeyspaceOrigin)
+		clear(c.generationByOriginalKeyspaceID)
 	}
 	if err := c.Cursor.ApplyResponse(r); err != nil {
 		return err
 	}
-	for _, origin := range r.Deleted {
-		delete(c.generationByKeyspaceOrigin, origin)
+	for _, originalID := range r.Deleted {
+		delete(c.generationByOriginalKeyspaceID, originalID)
 	}
 	for _, changed := range r.Keyspaces {
-		if RestartsStream(changed) {
-			delete(c.generationByKeyspaceOrigin, changed.Position.Origin)
+		if RestartsChangeFeed(changed) {
+			delete(c.generationByOriginalKeyspaceID, changed.Position.Origin)
 		}
 		if err := c.addRows(changed, math.MaxInt64); err != nil {
 			return err
@@ -101,13 +101,13 @@ func (c *Replayer) ApplyResponse(r *metastorepb.ChangesResponse) error {
 // ApplyUpToRevision is like ApplyResponse, but applies only one keyspace's changes, up to revision rev. It
 // reports whether rev was reached. It returns an error if the response does not continue from the last
 // revision that was applied.
-func (c *Replayer) ApplyUpToRevision(r *metastorepb.ChangesResponse, origin uint32, rev int64) (reached bool, err error) {
-	k := c.KeyspaceByOrigin(origin)
+func (c *Replayer) ApplyUpToRevision(r *metastorepb.ChangesResponse, originalID uint32, rev int64) (reached bool, err error) {
+	k := c.KeyspaceByOriginalID(originalID)
 	for _, changed := range r.Keyspaces {
-		if changed.GetPosition().GetOrigin() != origin {
+		if changed.GetPosition().GetOrigin() != originalID {
 			continue
 		}
-		if RestartsStream(changed) || changed.AfterRevision != k.Position.Revision {
+		if RestartsChangeFeed(changed) || changed.AfterRevision != k.Position.Revision {
 			return false, fmt.Errorf("%w: the change feed has a gap or restarts after revision %d", ErrCorrupt, k.Position.Revision)
 		}
 		k.Position = proto.CloneOf(k.Position)
@@ -118,16 +118,16 @@ func (c *Replayer) ApplyUpToRevision(r *metastorepb.ChangesResponse, origin uint
 }
 
 // KeyspaceSize returns the number of keys in a keyspace and the total size of their rows.
-func (c *Replayer) KeyspaceSize(origin uint32) (keys, rowBytes int64, err error) {
-	g, err := c.compactedGeneration(origin)
+func (c *Replayer) KeyspaceSize(originalID uint32) (keys, rowBytes int64, err error) {
+	g, err := c.compactAndGetGeneration(originalID)
 	return g.keyCount, g.totalRowBytes, err
 }
 
 // ExportKeyspace returns the contents of a keyspace in the form from which package etcdsnap writes a snapshot
 // file. The result has no history, and only the leases that have keys. Its ForEachRow can be called
 // repeatedly, until the next call to ExportKeyspace or Close.
-func (c *Replayer) ExportKeyspace(origin uint32) (p etcdsnap.KeyspaceData, err error) {
-	k := c.KeyspaceByOrigin(origin)
+func (c *Replayer) ExportKeyspace(originalID uint32) (p etcdsnap.KeyspaceData, err error) {
+	k := c.KeyspaceByOriginalID(originalID)
 	d := k.Description
 	p = etcdsnap.KeyspaceData{Revision: k.Position.Revision, AuthEnabled: d.GetAuthEnabled(), AuthRevision: d.GetAuthRevision()}
 	if p.Users, err = unmarshalAll[authpb.User](d.GetUsers()); err != nil {
@@ -136,7 +136,7 @@ func (c *Replayer) ExportKeyspace(origin uint32) (p etcdsnap.KeyspaceData, err e
 	if p.Roles, err = unmarshalAll[authpb.Role](d.GetRoles()); err != nil {
 		return p, err
 	}
-	ttls, err := c.sortByRevision(origin)
+	ttls, err := c.sortByRevision(originalID)
 	if err != nil {
 		return p, err
 	}
@@ -152,18 +152,18 @@ func (c *Replayer) ExportKeyspace(origin uint32) (p etcdsnap.KeyspaceData, err e
 // minSortBuffersBetweenCompactions keeps the Replayer from compacting its rows too often while there is
 // little data. It compacts them when their size exceeds twice the size after the last compaction, plus this
 // many sort buffers.
-const compactionSlackBuffers = 4
+const minSortBuffersBetweenCompactions = 4
 
 func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
-	origin := changed.GetPosition().GetOrigin()
-	if c.opts.ShouldRetainKeyspace != nil && !c.opts.ShouldRetainKeyspace(origin) {
+	originalID := changed.GetPosition().GetOrigin()
+	if c.opts.ShouldRetainKeyspace != nil && !c.opts.ShouldRetainKeyspace(originalID) {
 		return nil
 	}
-	g := c.generationByKeyspaceOrigin[origin]
+	g := c.generationByOriginalKeyspaceID[originalID]
 	if g == nil {
 		c.lastGenerationID++
 		g = &rowGeneration{id: c.lastGenerationID}
-		c.generationByKeyspaceOrigin[origin] = g
+		c.generationByOriginalKeyspaceID[originalID] = g
 	}
 	var kv mvccpb.KeyValue
 	var key, value []byte
@@ -178,7 +178,7 @@ func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) err
 		c.changedSinceCompaction = true
 		return c.keySorter.addRecord(key, value)
 	})
-	if err != nil || c.keySorter.totalRunBytes() <= 2*c.compactedRecords.sizeBytes+compactionSlackBuffers*int64(c.keySorter.maxBufferBytes) {
+	if err != nil || c.keySorter.totalRunBytes() <= 2*c.compactedRecords.sizeBytes+minSortBuffersBetweenCompactions*int64(c.keySorter.maxBufferBytes) {
 		return err
 	}
 	return c.dropObsoleteRows()
@@ -187,21 +187,21 @@ func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) err
 // dropObsoleteRows removes overwritten rows, tombstones and the rows of discarded generations from keySorter.
 // It also recomputes the key count and size of each remaining generation.
 func (c *Replayer) dropObsoleteRows() (err error) {
-	current := make(map[uint32]*rowGeneration, len(c.generationByKeyspaceOrigin))
-	for _, g := range c.generationByKeyspaceOrigin {
+	current := make(map[uint32]*rowGeneration, len(c.generationByOriginalKeyspaceID))
+	for _, g := range c.generationByOriginalKeyspaceID {
 		*g = rowGeneration{id: g.id}
 		current[g.id] = g
 	}
 	c.changedSinceCompaction = false
 	c.compactedRecords, err = c.keySorter.mergeIntoSingleRun(func(key, value []byte, offset int64) bool {
-		g := current[recordGenerationID(key)]
+		g := current[decodeGenerationID(key)]
 		if g == nil || len(value) == 0 {
 			return false
 		}
 		if g.keyCount++; g.keyCount == 1 {
 			g.firstRecordOffset = offset
 		}
-		g.totalRowBytes += recordRowBytes(value)
+		g.totalRowBytes += decodeRowSize(value)
 		return true
 	})
 	return err
@@ -209,18 +209,18 @@ func (c *Replayer) dropObsoleteRows() (err error) {
 
 // compactAndGetGeneration drops obsolete rows and then returns the rowGeneration of a keyspace, with an
 // up-to-date key count and size. For an unknown keyspace, it returns an empty one.
-func (c *Replayer) compactedGeneration(origin uint32) (g *rowGeneration, err error) {
+func (c *Replayer) compactAndGetGeneration(originalID uint32) (g *rowGeneration, err error) {
 	if c.changedSinceCompaction {
 		err = c.dropObsoleteRows()
 	}
-	return cmp.Or(c.generationByKeyspaceOrigin[origin], &rowGeneration{}), err
+	return cmp.Or(c.generationByOriginalKeyspaceID[originalID], &rowGeneration{}), err
 }
 
 // sortByRevision fills revisionSorter with the rows of a keyspace, and returns the TTLs of their leases by
 // lease ID. Rows of the same revision stay in key order, which makes the result deterministic. That matters
 // because each member runs the restore independently, and all must end up with identical data.
-func (c *Replayer) sortByRevision(origin uint32) (ttls map[int64]int64, err error) {
-	g, err := c.compactedGeneration(origin)
+func (c *Replayer) sortByRevision(originalID uint32) (ttls map[int64]int64, err error) {
+	g, err := c.compactAndGetGeneration(originalID)
 	if err = errors.Join(err, c.revisionSorter.close()); err != nil {
 		return nil, err
 	}

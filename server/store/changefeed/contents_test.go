@@ -47,18 +47,18 @@ func (f *feed) open(o ReplayerOptions, bufferBytes int) *Replayer {
 	return c
 }
 
-func (f *feed) keyspace(origin uint32) *metastorepb.KeyspaceChanges {
-	if f.pending[origin] == nil {
-		f.pending[origin] = &metastorepb.KeyspaceChanges{Position: &metastorepb.ChangesPosition{Origin: origin}, Leases: map[int64]int64{}}
+func (f *feed) keyspace(originalID uint32) *metastorepb.KeyspaceChanges {
+	if f.pending[originalID] == nil {
+		f.pending[originalID] = &metastorepb.KeyspaceChanges{Position: &metastorepb.ChangesPosition{Origin: originalID}, Leases: map[int64]int64{}}
 	}
-	return f.pending[origin]
+	return f.pending[originalID]
 }
 
 // add appends a row to the next response. The TTL of a lease is 100 more than its ID.
-func (f *feed) add(origin uint32, kv *mvccpb.KeyValue, deleted bool) {
+func (f *feed) add(originalID uint32, kv *mvccpb.KeyValue, deleted bool) {
 	row, err := proto.Marshal(kv)
 	f.must(err)
-	k := f.keyspace(origin)
+	k := f.keyspace(originalID)
 	k.Rows, k.Leases[kv.Lease] = appendRow(k.Rows, kv.ModRevision, deleted, row), 100+kv.Lease
 }
 
@@ -75,9 +75,9 @@ func TestContentsMatchAMap(t *testing.T) {
 	all := []*Replayer{f.open(ReplayerOptions{}, sortBufferBytes), f.open(ReplayerOptions{}, 1500), f.open(ReplayerOptions{TrackSizesOnly: true}, 1500)}
 	model := map[uint32]map[string]*mvccpb.KeyValue{}
 	for rev := range int64(300) {
-		origin := uint32(r.IntN(4))
-		if k := f.keyspace(origin); model[origin] == nil || origin > 1 && r.IntN(20) == 0 {
-			k.Beginning, model[origin] = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP, map[string]*mvccpb.KeyValue{}
+		originalID := uint32(r.IntN(4))
+		if k := f.keyspace(originalID); model[originalID] == nil || originalID > 1 && r.IntN(20) == 0 {
+			k.Beginning, model[originalID] = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP, map[string]*mvccpb.KeyValue{}
 		}
 		for range r.IntN(30) {
 			// An encoded row starts with the byte "\n", so a key made of line feeds can match the row at the
@@ -85,24 +85,24 @@ func TestContentsMatchAMap(t *testing.T) {
 			key := strings.Repeat("\n", 1+r.IntN(12)) + strings.Repeat("k", r.IntN(30))
 			kv := &mvccpb.KeyValue{Key: []byte(key), ModRevision: rev, Value: make([]byte, r.IntN(100)), Lease: r.Int64N(2) * r.Int64N(500)}
 			deleted := r.IntN(4) == 0
-			if model[origin][key] = kv; deleted {
-				delete(model[origin], key)
+			if model[originalID][key] = kv; deleted {
+				delete(model[originalID], key)
 			}
-			f.add(origin, kv, deleted)
+			f.add(originalID, kv, deleted)
 		}
 		response := f.response()
 		for _, c := range all {
 			f.must(c.ApplyResponse(response))
 			if rev%100 == 99 {
-				for origin, keys := range model {
-					f.wantKeyspace(c, origin, slices.Collect(maps.Values(keys)))
+				for originalID, keys := range model {
+					f.wantKeyspace(c, originalID, slices.Collect(maps.Values(keys)))
 				}
 			}
 		}
 	}
 }
 
-func (f *feed) wantKeyspace(c *Replayer, origin uint32, want []*mvccpb.KeyValue) {
+func (f *feed) wantKeyspace(c *Replayer, originalID uint32, want []*mvccpb.KeyValue) {
 	f.t.Helper()
 	slices.SortFunc(want, func(a, b *mvccpb.KeyValue) int {
 		return cmp.Or(cmp.Compare(a.ModRevision, b.ModRevision), bytes.Compare(a.Key, b.Key))
@@ -113,20 +113,20 @@ func (f *feed) wantKeyspace(c *Replayer, origin uint32, want []*mvccpb.KeyValue)
 			wantTTLs[kv.Lease] = 100 + kv.Lease
 		}
 	}
-	if keys, size, err := c.KeyspaceSize(origin); err != nil || keys != int64(len(want)) || size != int64(wantBytes) {
-		f.t.Fatalf("keyspace %d has %d keys of %d bytes, want %d of %d: %v", origin, keys, size, len(want), wantBytes, err)
+	if keys, size, err := c.KeyspaceSize(originalID); err != nil || keys != int64(len(want)) || size != int64(wantBytes) {
+		f.t.Fatalf("keyspace %d has %d keys of %d bytes, want %d of %d: %v", originalID, keys, size, len(want), wantBytes, err)
 	}
 	if c.opts.TrackSizesOnly {
 		return
 	}
-	p, err := c.ExportKeyspace(origin)
+	p, err := c.ExportKeyspace(originalID)
 	f.must(err)
 	ttls := map[int64]int64{}
 	for _, l := range p.Leases {
 		ttls[int64(l.ID)] = l.TTLSeconds
 	}
 	if !maps.Equal(ttls, wantTTLs) {
-		f.t.Fatalf("keyspace %d has the leases %v, want %v", origin, ttls, wantTTLs)
+		f.t.Fatalf("keyspace %d has the leases %v, want %v", originalID, ttls, wantTTLs)
 	}
 	for pass := range 2 {
 		var got []*mvccpb.KeyValue
@@ -138,7 +138,7 @@ func (f *feed) wantKeyspace(c *Replayer, origin uint32, want []*mvccpb.KeyValue)
 			return nil
 		}))
 		if !slices.EqualFunc(got, want, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }) {
-			f.t.Fatalf("pass %d: keyspace %d has\n%v\nwant\n%v", pass, origin, got, want)
+			f.t.Fatalf("pass %d: keyspace %d has\n%v\nwant\n%v", pass, originalID, got, want)
 		}
 	}
 }
@@ -208,7 +208,7 @@ func TestContentsDiskDoesNotGrowWithChanges(t *testing.T) {
 		for rev := range int64(50 * keys) {
 			change(f, &mvccpb.KeyValue{Key: fmt.Append(nil, rev), ModRevision: rev, Value: make([]byte, valueBytes)})
 			f.must(c.ApplyResponse(f.response()))
-			if size := c.keySorter.totalRunBytes(); size > 3*keys*valueBytes+compactionSlackBuffers*bufferBytes {
+			if size := c.keySorter.totalRunBytes(); size > 3*keys*valueBytes+minSortBuffersBetweenCompactions*bufferBytes {
 				t.Fatalf("%s: %d bytes on disk at revision %d", name, size, rev)
 			}
 		}
@@ -219,15 +219,15 @@ func TestManySmallKeyspacesNeedNoFiles(t *testing.T) {
 	const keyspaces = 10_000
 	f := newFeed(t)
 	c := f.open(ReplayerOptions{TempDir: filepath.Join(t.TempDir(), "missing")}, sortBufferBytes)
-	row := func(origin uint32) *mvccpb.KeyValue {
-		return &mvccpb.KeyValue{Key: []byte("k"), ModRevision: int64(origin)}
+	row := func(originalID uint32) *mvccpb.KeyValue {
+		return &mvccpb.KeyValue{Key: []byte("k"), ModRevision: int64(originalID)}
 	}
-	for origin := range uint32(keyspaces) {
-		f.add(origin, row(origin), false)
+	for originalID := range uint32(keyspaces) {
+		f.add(originalID, row(originalID), false)
 	}
 	f.must(c.ApplyResponse(f.response()))
-	for origin := range uint32(keyspaces) {
-		f.wantKeyspace(c, origin, []*mvccpb.KeyValue{row(origin)})
+	for originalID := range uint32(keyspaces) {
+		f.wantKeyspace(c, originalID, []*mvccpb.KeyValue{row(originalID)})
 	}
 }
 

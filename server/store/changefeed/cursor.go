@@ -14,8 +14,8 @@ import (
 // Cursor tracks how far a client has read the changes of each keyspace. It follows the responses of
 // ReadChanges, but does not store their rows. The zero value tracks no keyspaces.
 type Cursor struct {
-	ClusterID                uint64
-	progressByKeyspaceOrigin map[uint32]*KeyspaceProgress
+	ClusterID                    uint64
+	progressByOriginalKeyspaceID map[uint32]*KeyspaceProgress
 	// incompleteKeyspaceCount is the number of keyspaces whose base snapshot (the initial copy of all keys)
 	// has not been fully received.
 	incompleteKeyspaceCount int
@@ -27,38 +27,38 @@ type KeyspaceProgress struct {
 	// Description holds the keyspace's name, settings, users and roles. It is nil until a response has
 	// included them.
 	Description *metastorepb.KeyspaceDescription
-	// HasAllKeys is true if the responses so far contain all of the keyspace's keys.
-	HasAllKeys bool
+	// HasReceivedAllKeys is true if the responses so far contain all of the keyspace's keys.
+	HasReceivedAllKeys bool
 }
 
 // ResumeKeyspace makes the cursor continue reading a keyspace from position p, which an earlier cursor had
 // reached. complete says whether that cursor had received all of the keyspace's keys.
 func (c *Cursor) ResumeKeyspace(p *metastorepb.ChangesPosition, complete bool) {
-	c.setKeyspaceProgress(p.Origin, &KeyspaceProgress{Position: p, HasAllKeys: complete})
+	c.setKeyspaceProgress(p.Origin, &KeyspaceProgress{Position: p, HasReceivedAllKeys: complete})
 }
 
 // setKeyspaceProgress stores k as the progress of a keyspace, which is identified by the ID that it was
 // created with. If k is nil, the cursor stops tracking the keyspace.
-func (c *Cursor) setKeyspaceProgress(origin uint32, k *KeyspaceProgress) {
-	if previous := c.progressByKeyspaceOrigin[origin]; previous != nil && !previous.HasAllKeys {
+func (c *Cursor) setKeyspaceProgress(originalID uint32, k *KeyspaceProgress) {
+	if previous := c.progressByOriginalKeyspaceID[originalID]; previous != nil && !previous.HasReceivedAllKeys {
 		c.incompleteKeyspaceCount--
 	}
 	if k == nil {
-		delete(c.progressByKeyspaceOrigin, origin)
+		delete(c.progressByOriginalKeyspaceID, originalID)
 		return
 	}
-	if !k.HasAllKeys {
+	if !k.HasReceivedAllKeys {
 		c.incompleteKeyspaceCount++
 	}
-	if c.progressByKeyspaceOrigin == nil {
-		c.progressByKeyspaceOrigin = map[uint32]*KeyspaceProgress{}
+	if c.progressByOriginalKeyspaceID == nil {
+		c.progressByOriginalKeyspaceID = map[uint32]*KeyspaceProgress{}
 	}
-	c.progressByKeyspaceOrigin[origin] = k
+	c.progressByOriginalKeyspaceID[originalID] = k
 }
 
 // NextRequest returns the request for the changes that follow the cursor's current positions.
-func (c *Cursor) NextRequest(caller uint64) *metastorepb.ChangesRequest {
-	r := &metastorepb.ChangesRequest{ClusterId: c.ClusterID, Caller: caller}
+func (c *Cursor) NextRequest(readerID uint64) *metastorepb.ChangesRequest {
+	r := &metastorepb.ChangesRequest{ClusterId: c.ClusterID, Caller: readerID}
 	for _, k := range c.Keyspaces() {
 		r.Positions = append(r.Positions, k.Position)
 	}
@@ -69,7 +69,7 @@ func (c *Cursor) NextRequest(caller uint64) *metastorepb.ChangesRequest {
 // users and roles. A reader can then reconstruct the keyspaces from the responses that follow, without the
 // earlier ones.
 func (c *Cursor) BeginBaseSnapshot() {
-	for _, k := range c.progressByKeyspaceOrigin {
+	for _, k := range c.progressByOriginalKeyspaceID {
 		k.Position = proto.CloneOf(k.Position)
 		k.Position.Copying, k.Position.CopyFrom, k.Position.Description = true, nil, 0
 	}
@@ -82,19 +82,19 @@ func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
 		*c = Cursor{ClusterID: r.ClusterId}
 	}
-	for _, origin := range r.Deleted {
-		c.setKeyspaceProgress(origin, nil)
+	for _, originalID := range r.Deleted {
+		c.setKeyspaceProgress(originalID, nil)
 	}
 	for _, changed := range r.Keyspaces {
 		if changed.Position == nil {
 			return fmt.Errorf("%w: a keyspace in the response is missing its change feed position", ErrCorrupt)
 		}
-		k := &KeyspaceProgress{Position: changed.Position, Description: changed.Description, HasAllKeys: changed.Copied}
-		if previous := c.progressByKeyspaceOrigin[k.Position.Origin]; previous != nil && !RestartsStream(changed) {
+		k := &KeyspaceProgress{Position: changed.Position, Description: changed.Description, HasReceivedAllKeys: changed.Copied}
+		if previous := c.progressByOriginalKeyspaceID[k.Position.Origin]; previous != nil && !RestartsChangeFeed(changed) {
 			if changed.AfterRevision != previous.Position.Revision {
 				return fmt.Errorf("%w: the response continues from revision %d, but the previous response ended at revision %d", ErrCorrupt, changed.AfterRevision, previous.Position.Revision)
 			}
-			k.Description, k.HasAllKeys = cmp.Or(k.Description, previous.Description), k.HasAllKeys || previous.HasAllKeys
+			k.Description, k.HasReceivedAllKeys = cmp.Or(k.Description, previous.Description), k.HasReceivedAllKeys || previous.HasReceivedAllKeys
 		}
 		c.setKeyspaceProgress(k.Position.Origin, k)
 	}
@@ -104,7 +104,7 @@ func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 // EncodePositionsAsResponse saves the cursor's positions and keyspace names as a response without rows.
 // Applying that response to a new cursor restores them. It returns nil if the cursor has not received the
 // name of some keyspace yet.
-func (c *Cursor) CheckpointResponse() *metastorepb.ChangesResponse {
+func (c *Cursor) EncodePositionsAsResponse() *metastorepb.ChangesResponse {
 	r := &metastorepb.ChangesResponse{ClusterId: c.ClusterID}
 	for _, k := range c.Keyspaces() {
 		if k.Description == nil {
@@ -114,39 +114,39 @@ func (c *Cursor) CheckpointResponse() *metastorepb.ChangesResponse {
 		r.Keyspaces = append(r.Keyspaces, &metastorepb.KeyspaceChanges{
 			Position:    &metastorepb.ChangesPosition{Origin: p.Origin, Id: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying},
 			Description: &metastorepb.KeyspaceDescription{Name: k.Description.Name},
-			Copied:      k.HasAllKeys,
+			Copied:      k.HasReceivedAllKeys,
 		})
 	}
 	return r
 }
 
-// RestartsStream reports whether c starts the keyspace's change feed over with a new copy of all keys, in
+// RestartsChangeFeed reports whether c starts the keyspace's change feed over with a new copy of all keys, in
 // which case the client must discard the changes that it received earlier.
-func RestartsStream(c *metastorepb.KeyspaceChanges) bool {
+func RestartsChangeFeed(c *metastorepb.KeyspaceChanges) bool {
 	return c.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON
 }
 
 // Keyspaces returns the keyspaces ordered by the IDs that they were created with, so the default keyspace
 // comes first.
 func (c *Cursor) Keyspaces() []*KeyspaceProgress {
-	all := make([]*KeyspaceProgress, 0, len(c.progressByKeyspaceOrigin))
-	for _, origin := range slices.Sorted(maps.Keys(c.progressByKeyspaceOrigin)) {
-		all = append(all, c.progressByKeyspaceOrigin[origin])
+	all := make([]*KeyspaceProgress, 0, len(c.progressByOriginalKeyspaceID))
+	for _, originalID := range slices.Sorted(maps.Keys(c.progressByOriginalKeyspaceID)) {
+		all = append(all, c.progressByOriginalKeyspaceID[originalID])
 	}
 	return all
 }
 
 // KeyspaceCount returns the number of keyspaces.
-func (c *Cursor) KeyspaceCount() int { return len(c.progressByKeyspaceOrigin) }
+func (c *Cursor) KeyspaceCount() int { return len(c.progressByOriginalKeyspaceID) }
 
-// KeyspaceByOrigin returns the keyspace that was created with the given ID, or nil.
-func (c *Cursor) KeyspaceByOrigin(origin uint32) *KeyspaceProgress {
-	return c.progressByKeyspaceOrigin[origin]
+// KeyspaceByOriginalID returns the keyspace that was created with the given ID, or nil.
+func (c *Cursor) KeyspaceByOriginalID(originalID uint32) *KeyspaceProgress {
+	return c.progressByOriginalKeyspaceID[originalID]
 }
 
 // KeyspaceByName returns the keyspace with the given name, or nil.
 func (c *Cursor) KeyspaceByName(name string) *KeyspaceProgress {
-	for _, k := range c.progressByKeyspaceOrigin {
+	for _, k := range c.progressByOriginalKeyspaceID {
 		if k.Description.GetName() == name {
 			return k
 		}
@@ -154,15 +154,15 @@ func (c *Cursor) KeyspaceByName(name string) *KeyspaceProgress {
 	return nil
 }
 
-// HasAllKeys reports whether the responses so far contain all keys of all keyspaces.
-func (c *Cursor) HasAllKeys() bool {
-	return len(c.progressByKeyspaceOrigin) > 0 && c.incompleteKeyspaceCount == 0
+// HasReceivedAllKeys reports whether the responses so far contain all keys of all keyspaces.
+func (c *Cursor) HasReceivedAllKeys() bool {
+	return len(c.progressByOriginalKeyspaceID) > 0 && c.incompleteKeyspaceCount == 0
 }
 
 // IsReadingBaseSnapshot reports whether the cursor is still receiving a base snapshot (a full copy of the
 // keys) of any keyspace.
 func (c *Cursor) IsReadingBaseSnapshot() bool {
-	for _, k := range c.progressByKeyspaceOrigin {
+	for _, k := range c.progressByOriginalKeyspaceID {
 		if k.Position.Copying {
 			return true
 		}

@@ -82,9 +82,9 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 		if err != nil {
 			return nil, fmt.Errorf("copy keyspace %q: %w", k.Name, err)
 		}
-		k.Keyspace.HoldCompactionForReader(state.ChangeFeedReader{ID: r.Caller, FollowsAllKeyspaces: k.OriginalID != state.DefaultKeyspace}, k.responseChanges.Position.Revision+1, o.Now)
-		if len(k.responseChanges.Rows) > 0 || !proto.Equal(k.responseChanges.Position, k.requestedPosition) || k.responseChanges.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
-			resp.Keyspaces = append(resp.Keyspaces, k.responseChanges)
+		k.Keyspace.HoldCompactionForReader(state.ChangeFeedReader{ID: r.Caller, FollowsAllKeyspaces: k.OriginalID != state.DefaultKeyspace}, k.changesToSend.Position.Revision+1, o.Now)
+		if len(k.changesToSend.Rows) > 0 || !proto.Equal(k.changesToSend.Position, k.requestedPosition) || k.changesToSend.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
+			resp.Keyspaces = append(resp.Keyspaces, k.changesToSend)
 		}
 	}
 	// A keyspace that the client requested but that is not in sources has been deleted. Report deletions only
@@ -108,7 +108,7 @@ type keyspaceReader struct {
 	// requestedPosition is how far the client has already read this keyspace, or nil if the client does not
 	// know the keyspace yet.
 	requestedPosition *metastorepb.ChangesPosition
-	responseChanges   *metastorepb.KeyspaceChanges
+	changesToSend     *metastorepb.KeyspaceChanges
 	// reachedLatestRevision is true if the response includes all changes up to the keyspace's latest
 	// revision.
 	reachedLatestRevision bool
@@ -120,7 +120,7 @@ func (k *keyspaceReader) readChanges() error {
 	kv, beginning := k.Keyspace.KV(), metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
 	latest := kv.Rev()
 	if k.requestedPosition != nil {
-		k.responseChanges = &metastorepb.KeyspaceChanges{Position: proto.CloneOf(k.requestedPosition), AfterRevision: k.requestedPosition.Revision}
+		k.changesToSend = &metastorepb.KeyspaceChanges{Position: proto.CloneOf(k.requestedPosition), AfterRevision: k.requestedPosition.Revision}
 		err := k.readFromPosition(latest)
 		if !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, errHistoryDiverged) {
 			return errors.Join(err, k.addKeyspaceDescription())
@@ -130,13 +130,13 @@ func (k *keyspaceReader) readChanges() error {
 			beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
 		}
 	}
-	k.responseChanges = &metastorepb.KeyspaceChanges{
+	k.changesToSend = &metastorepb.KeyspaceChanges{
 		Position:  &metastorepb.ChangesPosition{Origin: uint32(k.OriginalID), Revision: latest, Copying: true},
 		Beginning: beginning,
 	}
 	k.reachedLatestRevision = true
 	var err error
-	k.responseChanges.Position.Sum, err = k.checksumAtRevision(latest)
+	k.changesToSend.Position.Sum, err = k.checksumAtRevision(latest)
 	return errors.Join(err, k.addKeyspaceDescription())
 }
 
@@ -147,7 +147,7 @@ var errHistoryDiverged = errors.New("changes: the keyspace's revision history di
 
 // readFromPosition reads the changes after the requested position, up to revision latest.
 func (k *keyspaceReader) readFromPosition(latest int64) error {
-	p := k.responseChanges.Position
+	p := k.changesToSend.Position
 	if p.Revision < 0 || p.Revision > latest || p.Revision == latest && p.Sub > 0 {
 		return errHistoryDiverged
 	}
@@ -173,7 +173,7 @@ func (k *keyspaceReader) readFromPosition(latest int64) error {
 		p.Revision, p.Sub = last, 0
 	}
 	k.reachedLatestRevision = p.Revision == latest
-	k.responseChanges.Rows = rows
+	k.changesToSend.Rows = rows
 	if k.remainingBytes -= len(rows); full {
 		k.remainingBytes = 0
 	}
@@ -218,14 +218,14 @@ func (k *keyspaceReader) addLeaseTTLs(rows []byte) error {
 	}
 	var kv mvccpb.KeyValue
 	return forEachRow(rows, func(_ int64, _ bool, row []byte) error {
-		if err := decodeRow(row, &kv); err != nil || kv.Lease == 0 || k.responseChanges.Leases[kv.Lease] != 0 {
+		if err := decodeRow(row, &kv); err != nil || kv.Lease == 0 || k.changesToSend.Leases[kv.Lease] != 0 {
 			return err
 		}
 		if l, ok := leases.Lookup(lease.ID(kv.Lease)); ok {
-			if k.responseChanges.Leases == nil {
-				k.responseChanges.Leases = map[int64]int64{}
+			if k.changesToSend.Leases == nil {
+				k.changesToSend.Leases = map[int64]int64{}
 			}
-			k.responseChanges.Leases[kv.Lease] = l.TTLSeconds
+			k.changesToSend.Leases[kv.Lease] = l.TTLSeconds
 		}
 		return nil
 	})
@@ -234,7 +234,7 @@ func (k *keyspaceReader) addLeaseTTLs(rows []byte) error {
 // addKeyspaceDescription adds the keyspace's name, settings, users and roles to the response. It omits them
 // if they match the hash that the client sent, which means that they have not changed.
 func (k *keyspaceReader) addKeyspaceDescription() error {
-	p, users, s := k.responseChanges.Position, k.Keyspace.Auth(), k.Settings
+	p, users, s := k.changesToSend.Position, k.Keyspace.Auth(), k.Settings
 	p.Id = uint32(k.Keyspace.ID())
 	h := fnv.New64a()
 	_, _ = fmt.Fprintln(h, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers, s.HistoryRetentionSeconds, users.Enabled(), users.Revision()) // writing to a hash never fails
@@ -253,7 +253,7 @@ func (k *keyspaceReader) addKeyspaceDescription() error {
 	var errs [2]error
 	d.Users, errs[0] = marshalAll(users.Users())
 	d.Roles, errs[1] = marshalAll(users.Roles())
-	k.responseChanges.Description = d
+	k.changesToSend.Description = d
 	k.remainingBytes -= proto.Size(d)
 	return errors.Join(errs[:]...)
 }
@@ -269,22 +269,22 @@ func marshalAll[M proto.Message](all []M) (encoded [][]byte, err error) {
 	return encoded, nil
 }
 
-// maxSnapshotKeysPerRange is the maximum number of keys that one Range call reads while copying all keys of a
+// baseSnapshotPageSizeKeys is the maximum number of keys that one Range call reads while copying all keys of a
 // keyspace to a client.
-const maxSnapshotKeysPerRange = 256
+const baseSnapshotPageSizeKeys = 256
 
-var errResponseTooLarge = errors.New("changes: the keys that were read do not fit in the response")
+var errPageExceedsResponseSize = errors.New("changes: the keys that were read do not fit in the response")
 
 // readBaseSnapshotChunk adds the next keys of the base snapshot (the full copy of the keyspace) to the
 // response, as many as fit. It reads them at the last revision in the response, and does nothing if the
 // client already has all keys.
 func (k *keyspaceReader) readBaseSnapshotChunk() error {
-	p := k.responseChanges.Position
-	for limit := int64(maxSnapshotKeysPerRange); p.Copying && k.reachedLatestRevision && k.remainingBytes > 0; {
+	p := k.changesToSend.Position
+	for limit := int64(baseSnapshotPageSizeKeys); p.Copying && k.reachedLatestRevision && k.remainingBytes > 0; {
 		bytes := 0
 		o := mvcc.RangeOptions{Rev: p.Revision, Limit: limit, SkipCount: true, ReserveBytes: func(n int) error {
 			if bytes += n; limit > 1 && bytes > k.remainingBytes {
-				return errResponseTooLarge
+				return errPageExceedsResponseSize
 			}
 			return nil
 		}}
@@ -294,7 +294,7 @@ func (k *keyspaceReader) readBaseSnapshotChunk() error {
 		}
 		result, err := k.Keyspace.KV().Range(from, []byte{0}, o)
 		switch {
-		case errors.Is(err, errResponseTooLarge):
+		case errors.Is(err, errPageExceedsResponseSize):
 			limit = max(limit/4, 1)
 			continue
 		case errors.Is(err, mvcc.ErrCompacted): // the client's next request retries at a newer revision
@@ -306,7 +306,7 @@ func (k *keyspaceReader) readBaseSnapshotChunk() error {
 			return err
 		}
 		if n := len(result.KVs); int64(n) < limit {
-			p.Copying, p.CopyFrom, k.responseChanges.Copied = false, nil, true
+			p.Copying, p.CopyFrom, k.changesToSend.Copied = false, nil, true
 		} else {
 			p.CopyFrom = append(slices.Clone(result.KVs[n-1].Key), 0)
 		}
@@ -316,13 +316,13 @@ func (k *keyspaceReader) readBaseSnapshotChunk() error {
 
 func (k *keyspaceReader) addBaseSnapshotRows(kvs []*mvccpb.KeyValue) (err error) {
 	var row []byte
-	before := len(k.responseChanges.Rows)
+	before := len(k.changesToSend.Rows)
 	for _, kv := range kvs {
 		if row, err = (proto.MarshalOptions{}).MarshalAppend(row[:0], kv); err != nil {
 			return err
 		}
-		k.responseChanges.Rows = appendRow(k.responseChanges.Rows, kv.ModRevision, false, row)
+		k.changesToSend.Rows = appendRow(k.changesToSend.Rows, kv.ModRevision, false, row)
 	}
-	k.remainingBytes -= len(k.responseChanges.Rows) - before
-	return k.addLeaseTTLs(k.responseChanges.Rows[before:])
+	k.remainingBytes -= len(k.changesToSend.Rows) - before
+	return k.addLeaseTTLs(k.changesToSend.Rows[before:])
 }

@@ -41,9 +41,9 @@ func appendRecordValue(b []byte, rev, ttlSeconds int64, row, key []byte, sizesOn
 	return append(append(b, before...), after...)
 }
 
-func recordGenerationID(key []byte) uint32 { return binary.BigEndian.Uint32(key) }
+func decodeGenerationID(key []byte) uint32 { return binary.BigEndian.Uint32(key) }
 
-func recordRowBytes(value []byte) int64 { return consumeUvarint(&value) }
+func decodeRowSize(value []byte) int64 { return consumeUvarint(&value) }
 
 // decodeRecord reassembles the original row from a sort record's key and value, and appends it to b. It also
 // returns the row's revision and lease TTL.

@@ -15,8 +15,8 @@ const (
 	// next level. Merging bounds the number of open files and read buffers: 8 GiB of records need three
 	// levels, with up to 15 runs each.
 	mergeFanIn = 16
-	// recordOffsetsBytes is the memory used by one recordOffsets struct.
-	recordOffsetsBytes = 12
+	// recordOffsetsStructBytes is the memory used by one recordOffsets struct.
+	recordOffsetsStructBytes = 12
 )
 
 // externalSorter is an external merge sort of key-value records. Of the records with the same key, the last
@@ -49,7 +49,7 @@ func (s *externalSorter) addRecord(key, value []byte) error {
 	start := len(s.recordBuffer)
 	s.recordBuffer = append(append(s.recordBuffer, key...), value...)
 	s.bufferedRecords = append(s.bufferedRecords, recordOffsets{uint32(start), uint32(start + len(key)), uint32(len(s.recordBuffer))})
-	if len(s.recordBuffer)+len(s.bufferedRecords)*recordOffsetsBytes < s.maxBufferBytes {
+	if len(s.recordBuffer)+len(s.bufferedRecords)*recordOffsetsStructBytes < s.maxBufferBytes {
 		return nil
 	}
 	return s.flushBufferToRun()

@@ -23,12 +23,12 @@ func (replacedCatalog) OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID 
 // If a keyspace moves during a request, the member can no longer look up its original ID. The keyspace must
 // not be reported as deleted.
 func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
-	const origin = 65536
+	const originalID = 65536
 	m := newMember(t)
 	read := func(catalog KeyspaceCatalog) *metastorepb.ChangesResponse {
 		sources, err := ListKeyspaceSources(t.Context(), m.Keyspace, catalog, func(context.Context, *state.Keyspace) error { return nil })
 		m.must(err)
-		request := &metastorepb.ChangesRequest{ClusterId: 7, Positions: []*metastorepb.ChangesPosition{{Origin: origin}}}
+		request := &metastorepb.ChangesRequest{ClusterId: 7, Positions: []*metastorepb.ChangesPosition{{Origin: originalID}}}
 		r, err := ReadChanges(sources, request, ReadOptions{ClusterID: 7, MaxResponseBytes: 1000})
 		m.must(err)
 		return r
@@ -36,8 +36,8 @@ func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
 	if r := read(replacedCatalog{newMember(t).Keyspace}); len(r.Deleted) > 0 || !r.More {
 		t.Errorf("while a keyspace is replaced: deleted %v, more %v; want none, and more", r.Deleted, r.More)
 	}
-	if r := read(nil); !slices.Equal(r.Deleted, []uint32{origin}) || r.More {
-		t.Errorf("without keyspaces: deleted %v, more %v; want %d, and no more", r.Deleted, r.More, origin)
+	if r := read(nil); !slices.Equal(r.Deleted, []uint32{originalID}) || r.More {
+		t.Errorf("without keyspaces: deleted %v, more %v; want %d, and no more", r.Deleted, r.More, originalID)
 	}
 }
 

@@ -33,9 +33,9 @@ type storedOp struct {
 	// keyOffset is the offset of the key in Batch.keyValueBuffer. The key is directly followed by the range
 	// end or, unless PutWithoutCopy was used, by the value.
 	keyOffset, keyLen, valueOrRangeEndLen int
-	// sharedValue is the caller's value slice if the operation was added by PutWithoutCopy, and nil
+	// uncopiedValue is the caller's value slice if the operation was added by PutWithoutCopy, and nil
 	// otherwise.
-	sharedValue []byte
+	uncopiedValue []byte
 }
 
 // Batch collects operations that Apply writes atomically and in order, so a later operation sees the effect
@@ -44,9 +44,9 @@ type storedOp struct {
 type Batch struct {
 	keyValueBuffer []byte
 	ops            []storedOp
-	// sharedValueBytes is the total length of the values passed to PutWithoutCopy, which are not in
+	// uncopiedValueBytes is the total length of the values passed to PutWithoutCopy, which are not in
 	// keyValueBuffer.
-	sharedValueBytes int
+	uncopiedValueBytes int
 }
 
 // NewBatch returns an empty batch.
@@ -59,8 +59,8 @@ func (b *Batch) Put(s Space, key, value []byte) {
 
 // PutWithoutCopy is like Put but does not copy the value, which must not be modified afterwards.
 func (b *Batch) PutWithoutCopy(s Space, key, value []byte) {
-	b.appendOp(storedOp{kind: OpPut, space: s, sharedValue: value}, key, nil)
-	b.sharedValueBytes += len(value)
+	b.appendOp(storedOp{kind: OpPut, space: s, uncopiedValue: value}, key, nil)
+	b.uncopiedValueBytes += len(value)
 }
 
 // Delete adds an operation to the batch that deletes key.
@@ -87,14 +87,14 @@ func (b *Batch) appendOp(r storedOp, key, rest []byte) {
 // Reset empties the batch and keeps its memory for reuse.
 func (b *Batch) Reset() {
 	clear(b.ops)
-	b.keyValueBuffer, b.ops, b.sharedValueBytes = b.keyValueBuffer[:0], b.ops[:0], 0
+	b.keyValueBuffer, b.ops, b.uncopiedValueBytes = b.keyValueBuffer[:0], b.ops[:0], 0
 }
 
 // Len returns the number of operations in the batch.
 func (b *Batch) Len() int { return len(b.ops) }
 
 // SizeBytes returns the total length of all keys and values.
-func (b *Batch) SizeBytes() int { return len(b.keyValueBuffer) + b.sharedValueBytes }
+func (b *Batch) SizeBytes() int { return len(b.keyValueBuffer) + b.uncopiedValueBytes }
 
 // ForEachOp calls fn for every operation in order, stopping at and returning the first error. fn must not modify
 // the slices, which are valid until Reset.
@@ -114,8 +114,8 @@ func (b *Batch) opAt(i int) Op {
 	op := Op{Kind: r.kind, Space: r.space, Key: b.keyValueBuffer[r.keyOffset:mid:mid]}
 	rest := b.keyValueBuffer[mid:end:end]
 	switch {
-	case r.sharedValue != nil:
-		op.Value = r.sharedValue
+	case r.uncopiedValue != nil:
+		op.Value = r.uncopiedValue
 	case r.kind == OpPut:
 		op.Value = rest
 	case r.kind == OpDeleteRange && !r.isRangeUnbounded:

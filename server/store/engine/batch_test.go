@@ -71,7 +71,7 @@ func TestBatchSharesValues(t *testing.T) {
 		t.Errorf("SizeBytes: got %d, want %d", got, want)
 	}
 	b.Reset()
-	if b.SizeBytes() != 0 || b.ops[:1][0].sharedValue != nil {
+	if b.SizeBytes() != 0 || b.ops[:1][0].uncopiedValue != nil {
 		t.Error("Reset left a value behind")
 	}
 }

@@ -69,13 +69,13 @@ type SpaceUsage struct {
 	TotalBytes, UsedBytes int64
 	// QuotaExemptUnusedBytes is the maximum amount of allocated but unused space that does not count toward
 	// the quota. The engine eventually reclaims such space without defragmentation.
-	AllowedUnusedBytes int64
+	QuotaExemptUnusedBytes int64
 }
 
 // QuotaUsageBytes returns the size that counts toward the quota: UsedBytes plus any unused space beyond
-// AllowedUnusedBytes.
+// QuotaExemptUnusedBytes.
 func (s SpaceUsage) QuotaUsageBytes() int64 {
-	return s.TotalBytes - min(s.TotalBytes-s.UsedBytes, s.AllowedUnusedBytes)
+	return s.TotalBytes - min(s.TotalBytes-s.UsedBytes, s.QuotaExemptUnusedBytes)
 }
 
 // MaxGetManyBytes is the approximate limit on the total size of the values that one GetMany call copies.

@@ -64,7 +64,7 @@ func (c *engineImporter) copyAuth(tx *bbolt.Tx) error {
 	if err != nil {
 		return err
 	}
-	roles, err := readMessages(tx.Bucket(authRolesBucketName), func() *authpb.Role { return &authpb.Role{} })
+	roles, err := readUsersOrRoles(tx.Bucket(authRolesBucketName), func() *authpb.Role { return &authpb.Role{} })
 	if err != nil {
 		return fmt.Errorf("role %w", err)
 	}
@@ -82,33 +82,33 @@ func (f *File) Users() (users []*authpb.User, err error) {
 }
 
 func readUsers(tx *bbolt.Tx) ([]*authpb.User, error) {
-	users, err := readMessages(tx.Bucket(authUsersBucketName), func() *authpb.User { return &authpb.User{} })
+	users, err := readUsersOrRoles(tx.Bucket(authUsersBucketName), func() *authpb.User { return &authpb.User{} })
 	if err != nil {
 		return nil, fmt.Errorf("user %w", err)
 	}
 	return users, nil
 }
 
-// namedMessage is an etcd user or role. Both are protobuf messages that are stored with their name as the
+// userOrRoleMessage is an etcd user or role. Both are protobuf messages that are stored with their name as the
 // bucket key.
-type namedMessage interface {
+type userOrRoleMessage interface {
 	proto.Message
 	GetName() []byte
 }
 
-func readMessages[M namedMessage](b *bbolt.Bucket, make func() M) (all []M, err error) {
+func readUsersOrRoles[M userOrRoleMessage](b *bbolt.Bucket, make func() M) (all []M, err error) {
 	if b == nil {
 		return nil, nil
 	}
 	err = b.ForEach(func(k, v []byte) error {
 		m := make()
 		all = append(all, m)
-		return decodeNamed(k, v, m)
+		return decodeUserOrRole(k, v, m)
 	})
 	return all, err
 }
 
-func decodeNamed(name, value []byte, m namedMessage) error {
+func decodeUserOrRole(name, value []byte, m userOrRoleMessage) error {
 	if err := proto.Unmarshal(value, m); err != nil {
 		return fmt.Errorf("%q: %w: %w", name, err, engine.ErrCorrupt)
 	}

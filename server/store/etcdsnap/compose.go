@@ -68,7 +68,7 @@ func (p *KeyspaceData) writeSnapshotFile(ctx context.Context, f *os.File, metada
 		return cmp.Or(err, ctx.Err())
 	}
 	flushIfFull := func(err error) error {
-		if err != nil || len(w.emittedPages) < scanStepBytes {
+		if err != nil || len(w.emittedPages) < scanChunkBytes {
 			return err
 		}
 		return flush()

@@ -26,7 +26,7 @@ const (
 	// include the magic number of every known format.
 	formatDetectionBytes = 512
 
-	decryptAdvice = "the file is encrypted with age; decrypt it first (age --decrypt --identity KEY), or restore the backup by " +
+	encryptedFileErrorMessage = "the file is encrypted with age; decrypt it first (age --decrypt --identity KEY), or restore the backup by " +
 		"name with metastore backup restore"
 )
 
@@ -45,8 +45,8 @@ var (
 		{name: "xz", magic: "\xfd7zXZ\x00", unsupportedMessage: "the file is compressed with xz; decompress it first"},
 		{name: "bzip2", magic: "BZh", unsupportedMessage: "the file is compressed with bzip2; decompress it first"},
 		{name: "tar", magicOffset: 257, magic: "ustar", unsupportedMessage: "the file is a tar archive; extract the snapshot first"},
-		{name: "age", magic: "age-encryption.org/", unsupportedMessage: decryptAdvice},
-		{name: "age", magic: "-----BEGIN AGE ENCRYPTED FILE-----", unsupportedMessage: decryptAdvice},
+		{name: "age", magic: "age-encryption.org/", unsupportedMessage: encryptedFileErrorMessage},
+		{name: "age", magic: "-----BEGIN AGE ENCRYPTED FILE-----", unsupportedMessage: encryptedFileErrorMessage},
 		{name: "placeholder", magic: "This data dir is MetaStore's", unsupportedMessage: "the file is the placeholder from a MetaStore data " +
 			"directory and has no data; take snapshots with metastore ctl snapshot save"},
 	}
@@ -69,7 +69,7 @@ func rejectNonBoltFormat(file io.ReaderAt) error {
 	header := make([]byte, formatDetectionBytes)
 	n, err := file.ReadAt(header, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return pathlessError{err}
+		return errorWithoutPath{err}
 	}
 	switch f := detectFormat(header[:n]); {
 	case f == formatBolt, f == fileFormat{}:

@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// leafReadBytes is the maximum size of one read that fetches several consecutive bbolt leaf pages.
-const leafReadBytes = 256 << 10
+// maxReadAheadBytes is the maximum size of one read that fetches several consecutive bbolt leaf pages.
+const maxReadAheadBytes = 256 << 10
 
 // leafPageIDs returns the IDs of the leaf pages of the bbolt B+ tree with the given root page, in key order.
 // All leaves are at the same depth, so it needs to read only the branch pages and the first leaf.
@@ -97,7 +97,7 @@ func (r *leafPageReader) bufferedPage(id uint64) (boltPage, bool) {
 func (r *leafPageReader) readAheadPageCount() uint64 {
 	first, end := r.remainingLeafIDs[0], r.remainingLeafIDs[0]+1
 	for _, id := range r.remainingLeafIDs[1:] {
-		if id < end || (id-first+1)*r.pageSize > leafReadBytes {
+		if id < end || (id-first+1)*r.pageSize > maxReadAheadBytes {
 			break
 		}
 		end = id + 1
@@ -112,7 +112,7 @@ func (r *leafPageReader) fillBuffer(id, n uint64) error {
 	}
 	size := n * r.pageSize
 	if uint64(cap(r.buffer)) < size {
-		r.buffer = make([]byte, max(size, leafReadBytes))
+		r.buffer = make([]byte, max(size, maxReadAheadBytes))
 	}
 	r.buffer, r.firstBufferedPageID = r.buffer[:size], id
 	if _, err := r.file.ReadAt(r.buffer, int64(id*r.pageSize)); err != nil {
@@ -151,7 +151,7 @@ type rowIterator func(fn func(key, value []byte) error) error
 
 // leafPagesPerGoroutine is how many leaf pages a bucket must have for each additional goroutine that reads
 // it.
-const leafPagesPerIterator = 1 << 10
+const leafPagesPerGoroutine = 1 << 10
 
 // splitBucketRows splits the rows of a bucket into up to maxSources consecutive ranges, which can be read
 // concurrently.
@@ -165,7 +165,7 @@ func (f *File) splitBucketRows(tx *bbolt.Tx, b *bbolt.Bucket, maxSources int) ([
 	if err != nil {
 		return nil, err
 	}
-	n := min(maxSources, 1+len(ids)/leafPagesPerIterator)
+	n := min(maxSources, 1+len(ids)/leafPagesPerGoroutine)
 	all := make([]rowIterator, n)
 	for i := range all {
 		r := &leafPageReader{file: f.file, filePageCount: uint64(len(w.visitedByPageID)), pageSize: w.pageSize, remainingLeafIDs: ids[i*len(ids)/n : (i+1)*len(ids)/n]}

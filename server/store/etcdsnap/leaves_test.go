@@ -72,7 +72,7 @@ func scatter(t *testing.T, name string, rows int) {
 			for i := from; i < min(from+1000, rows); i++ {
 				size := r.IntN(500)
 				if rows > 100 && i%500 == 0 {
-					size = r.IntN(2 * leafReadBytes)
+					size = r.IntN(2 * maxReadAheadBytes)
 				}
 				if err := b.Put(appendRevision(nil, int64(i)), bytes.Repeat([]byte{byte(i)}, size)); err != nil {
 					return err

@@ -20,9 +20,9 @@ import (
 // same batch, and a member refuses to start if a lease is missing. Such a key is therefore copied without its
 // lease.
 
-// detachMissingLeases finds the copied keys whose lease is not in the snapshot file and rewrites them without
+// detachKeysFromMissingLeases finds the copied keys whose lease is not in the snapshot file and rewrites them without
 // a lease. It returns the number of such keys.
-func (c *engineImporter) detachMissingLeases(tx *bbolt.Tx) (keys int, err error) {
+func (c *engineImporter) detachKeysFromMissingLeases(tx *bbolt.Tx) (keys int, err error) {
 	missing := c.findMissingLeaseIDs(tx)
 	if len(missing) == 0 {
 		return 0, nil
@@ -32,7 +32,7 @@ func (c *engineImporter) detachMissingLeases(tx *bbolt.Tx) (keys int, err error)
 		return 0, err
 	}
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
-		if err := c.detachLease(rows[key]); err != nil {
+		if err := c.detachKeyFromLease(rows[key]); err != nil {
 			return 0, fmt.Errorf("key %q: %w", key, err)
 		}
 		if err := c.flushBatchIfFull(); err != nil {
@@ -83,7 +83,7 @@ func (c *engineImporter) forEachCopiedRow(fn func(key, row []byte) error) error 
 
 // detachKeyFromLease clears the lease ID of the row with the given engine key, and adds the updated row to
 // the batch.
-func (c *engineImporter) detachLease(key []byte) error {
+func (c *engineImporter) detachKeyFromLease(key []byte) error {
 	row, ok, err := c.engine.Get(engine.RevisionsSpace, key)
 	if err != nil || !ok {
 		return fmt.Errorf("read row %x: %w", key, err)
@@ -111,7 +111,7 @@ func (c *engineImporter) rewriteIndexCheckpoint() error {
 	if err := c.forEachCopiedRow(part.AddRow); err != nil {
 		return err
 	}
-	part.End()
+	part.Finish()
 	c.mvccLoader.StageSizeRecord(c.batch, c.metadata.Compaction)
 	if err := c.flushBatch(); err != nil {
 		return err

@@ -24,7 +24,7 @@ func TestOpenPaced(t *testing.T) {
 	least := int(info.Size() / (200 << 10))
 	for name, check := range map[string]HashCheck{"hash": HashRequired, "pages": HashSkipped} {
 		pauses := 0
-		f, err := OpenPaced(path, check, func() error { pauses++; return nil })
+		f, err := OpenThrottled(path, check, func() error { pauses++; return nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,7 +46,7 @@ func TestOpenPaced(t *testing.T) {
 			t.Error(err)
 		}
 		enough := errors.New("enough")
-		if _, err := OpenPaced(path, check, func() error { return enough }); !errors.Is(err, enough) {
+		if _, err := OpenThrottled(path, check, func() error { return enough }); !errors.Is(err, enough) {
 			t.Errorf("%s: a pause that fails: %v", name, err)
 		}
 	}

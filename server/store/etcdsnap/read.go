@@ -73,17 +73,17 @@ func SizeImpliesHashTrailer(sizeBytes int64) bool {
 // Open opens and verifies a snapshot or a database from an etcd data directory. If no SHA-256 hash verifies
 // the file, Open validates its page structure. Errors start with the path.
 func Open(path string, check HashCheck) (*File, error) {
-	return OpenPaced(path, check, nil)
+	return OpenThrottled(path, check, nil)
 }
 
-// OpenPaced is like Open, but throttles its work so that a member can keep serving requests. It calls pause
+// OpenThrottled is like Open, but throttles its work so that a member can keep serving requests. It calls pause
 // between short units of work. ExportRows also calls pause during its initial scan of the file. An error from
 // pause aborts the work.
-func OpenPaced(path string, check HashCheck, pause func() error) (*File, error) {
+func OpenThrottled(path string, check HashCheck, pause func() error) (*File, error) {
 	return openFile(&File{path: path, pauseFunc: pause}, check)
 }
 
-// OpenUntrusted is like OpenPaced, for a file that a client uploaded. Its SHA-256 hash does not prove that
+// OpenUntrusted is like OpenThrottled, for a file that a client uploaded. Its SHA-256 hash does not prove that
 // the pages are valid, because the client can compute a hash of any bytes, so the pages are validated too. No
 // row may exceed maxRowBytes; 0 means no limit.
 func OpenUntrusted(path string, check HashCheck, maxRowBytes int, pause func() error) (*File, error) {
@@ -91,7 +91,7 @@ func OpenUntrusted(path string, check HashCheck, maxRowBytes int, pause func() e
 }
 
 func openFile(f *File, check HashCheck) (*File, error) {
-	if err := runRecoveringFromFaults(func() error { return f.openAndVerify(check) }); err != nil {
+	if err := runWithFaultRecovery(func() error { return f.openAndVerify(check) }); err != nil {
 		return nil, fmt.Errorf("%s: %w", f.path, errors.Join(err, f.Close()))
 	}
 	return f, nil
@@ -111,9 +111,9 @@ func (f *File) Close() error {
 	return nil
 }
 
-// runRecoveringFromFaults calls work, which reads a memory-mapped bbolt file. If a corrupt file causes a
+// runWithFaultRecovery calls work, which reads a memory-mapped bbolt file. If a corrupt file causes a
 // memory fault or a panic, it returns an error instead of crashing the process.
-func runRecoveringFromFaults(work func() error) (err error) {
+func runWithFaultRecovery(work func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
@@ -130,13 +130,13 @@ func (f *File) openOSFile() error {
 	}
 	info, err := os.Stat(f.path)
 	if err != nil {
-		return pathlessError{err}
+		return errorWithoutPath{err}
 	}
 	if !info.Mode().IsRegular() {
 		return errNotAFile
 	}
 	if f.file, err = os.Open(f.path); err != nil {
-		return pathlessError{err}
+		return errorWithoutPath{err}
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func (f *File) openAndVerify(check HashCheck) error {
 	}
 	info, err := f.file.Stat()
 	if err != nil {
-		return pathlessError{err}
+		return errorWithoutPath{err}
 	}
 	if info.Size() == 0 {
 		return errors.New("the file is empty, not a bbolt file")
@@ -175,7 +175,7 @@ func (f *File) openAndVerify(check HashCheck) error {
 	if info.Size() < tx.Size() {
 		return fmt.Errorf("the file is truncated: it has %d bytes, expected %d", info.Size(), tx.Size())
 	}
-	file := pacedFileReader{f}
+	file := throttledFileReader{f}
 	verified, err := verifyHash(file, info.Size(), check)
 	if err == nil && (!verified || f.isUntrusted) {
 		err = validatePages(file, tx, f.maxRowBytes)
@@ -200,27 +200,27 @@ func (f *File) maybePause(read int) error {
 	return f.pauseFunc()
 }
 
-// pacedFileReader reads the file during verification, pausing periodically.
-type pacedFileReader struct{ file *File }
+// throttledFileReader reads the file during verification, pausing periodically.
+type throttledFileReader struct{ file *File }
 
-func (p pacedFileReader) Read(b []byte) (int, error) {
+func (p throttledFileReader) Read(b []byte) (int, error) {
 	if err := p.file.maybePause(len(b)); err != nil {
 		return 0, err
 	}
 	return p.file.file.Read(b)
 }
 
-func (p pacedFileReader) ReadAt(b []byte, at int64) (int, error) {
+func (p throttledFileReader) ReadAt(b []byte, at int64) (int, error) {
 	if err := p.file.maybePause(len(b)); err != nil {
 		return 0, err
 	}
 	return p.file.file.ReadAt(b, at)
 }
 
-// pathlessError is an OS error whose text omits the path, because Open prefixes every error with the path.
-type pathlessError struct{ error }
+// errorWithoutPath is an OS error whose text omits the path, because Open prefixes every error with the path.
+type errorWithoutPath struct{ error }
 
-func (u pathlessError) Error() string {
+func (u errorWithoutPath) Error() string {
 	var p *os.PathError
 	if errors.As(u.error, &p) {
 		return p.Err.Error()
@@ -228,7 +228,7 @@ func (u pathlessError) Error() string {
 	return u.error.Error()
 }
 
-func (u pathlessError) Unwrap() error { return u.error }
+func (u errorWithoutPath) Unwrap() error { return u.error }
 
 // verifyHash compares the file with the SHA-256 hash at its end. verified is true if there is a hash and it
 // matches.

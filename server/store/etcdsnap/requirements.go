@@ -25,16 +25,16 @@ type ResourceRequirements struct {
 	// MissingLeaseRowCount is the number of key revisions that refer to a lease that is not in the file. An
 	// import tracks these keys in memory, at about the cost of one lease each.
 	MissingLeaseRowCount int
-	// AuthBytes is the estimated memory that the users and roles need; see auth.State.SizeBytes.
-	AuthBytes int
+	// AuthMemoryBytes is the estimated memory that the users and roles need; see auth.State.SizeBytes.
+	AuthMemoryBytes int
 }
 
-// errAuthLimitReached stops the scan of users and roles early once their size exceeds the caller's limit.
-var errAuthLimitReached = errors.New("users and roles exceed the size limit")
+// errAuthSizeLimitExceeded stops the scan of users and roles early once their size exceeds the caller's limit.
+var errAuthSizeLimitExceeded = errors.New("users and roles exceed the size limit")
 
 // MeasureRequirements scans the whole file to find the resources that its contents need, keeping only a small
 // part of it in memory. It stops counting users and roles once they exceed maxAuthBytes, so a larger
-// AuthBytes is only a lower bound.
+// AuthMemoryBytes is only a lower bound.
 func (f *File) MeasureRequirements(maxAuthBytes int) (d ResourceRequirements, err error) {
 	err = f.withReadTx(func(tx *bbolt.Tx) error {
 		c, err := readSnapshotMetadata(tx)
@@ -54,7 +54,7 @@ func (f *File) MeasureRequirements(maxAuthBytes int) (d ResourceRequirements, er
 		})
 		err2 := f.forEachBucketRow(tx, leaseBucketName, func(_, _ []byte) error { d.LeaseCount++; return nil })
 		var err3 error
-		d.AuthBytes, err3 = f.measureAuthBytes(tx, maxAuthBytes)
+		d.AuthMemoryBytes, err3 = f.estimateAuthMemoryBytes(tx, maxAuthBytes)
 		return errors.Join(err1, err2, err3)
 	})
 	return d, err
@@ -88,36 +88,36 @@ func validateRevisionRow(revisionKey, row []byte) (lease.ID, error) {
 
 // estimateAuthMemoryBytes estimates the memory that the file's users and roles need. It stops early once the
 // estimate exceeds limit.
-func (f *File) measureAuthBytes(tx *bbolt.Tx, limit int) (int, error) {
+func (f *File) estimateAuthMemoryBytes(tx *bbolt.Tx, limit int) (int, error) {
 	var s auth.StateSizeEstimator
 	size := 0
 	count := func(bucket []byte, add func(name, value []byte) error) error {
 		return f.forEachBucketRow(tx, bucket, func(k, v []byte) error {
 			if size = s.TotalBytes() + len(v); size > limit { // avoid decoding an oversized row
-				return errAuthLimitReached
+				return errAuthSizeLimitExceeded
 			}
 			err := add(k, v)
 			if size = s.TotalBytes(); err == nil && size > limit {
-				return errAuthLimitReached
+				return errAuthSizeLimitExceeded
 			}
 			return err
 		})
 	}
 	err := count(authRolesBucketName, func(name, v []byte) error {
 		r := &authpb.Role{}
-		err := decodeNamed(name, v, r)
+		err := decodeUserOrRole(name, v, r)
 		s.AddRole(r)
 		return err
 	})
 	if err == nil {
 		err = count(authUsersBucketName, func(name, v []byte) error {
 			u := &authpb.User{}
-			err := decodeNamed(name, v, u)
+			err := decodeUserOrRole(name, v, u)
 			s.AddUser(u)
 			return err
 		})
 	}
-	if errors.Is(err, errAuthLimitReached) {
+	if errors.Is(err, errAuthSizeLimitExceeded) {
 		err = nil
 	}
 	return size, err

@@ -16,12 +16,12 @@ func TestRequirements(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
 	d, err := f.MeasureRequirements(1 << 20)
-	want := ResourceRequirements{Revision: s.KV().Rev(), RowCount: d.RowCount, TotalRowBytes: d.TotalRowBytes, LeaseCount: 2, AuthBytes: s.Auth().SizeBytes()}
+	want := ResourceRequirements{Revision: s.KV().Rev(), RowCount: d.RowCount, TotalRowBytes: d.TotalRowBytes, LeaseCount: 2, AuthMemoryBytes: s.Auth().SizeBytes()}
 	if err != nil || d != want || d.RowCount < 12 || d.TotalRowBytes < 12*encodedRevisionBytes {
 		t.Errorf("got %+v, want %+v: %v", d, want, err)
 	}
-	if d, err := f.MeasureRequirements(20); err != nil || d.AuthBytes <= 20 {
-		t.Errorf("users and roles take %d bytes, and 20 are allowed: %v", d.AuthBytes, err)
+	if d, err := f.MeasureRequirements(20); err != nil || d.AuthMemoryBytes <= 20 {
+		t.Errorf("users and roles take %d bytes, and 20 are allowed: %v", d.AuthMemoryBytes, err)
 	}
 }
 
@@ -49,8 +49,8 @@ func TestRequirementsOfManyUsersWithManyRanges(t *testing.T) {
 		}
 		return err
 	}), HashSkipped)
-	if d, err := f.MeasureRequirements(1 << 20); err != nil || d.AuthBytes <= 1<<20 {
-		t.Errorf("a million ranges take %d bytes: %v", d.AuthBytes, err)
+	if d, err := f.MeasureRequirements(1 << 20); err != nil || d.AuthMemoryBytes <= 1<<20 {
+		t.Errorf("a million ranges take %d bytes: %v", d.AuthMemoryBytes, err)
 	}
 }
 

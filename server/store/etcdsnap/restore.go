@@ -82,7 +82,7 @@ func (f *File) CopyToEngine(ctx context.Context, into engine.Engine, prefix engi
 		if c.checkpointErr != nil {
 			return c.checkpointErr
 		}
-		if f.missingLeaseKeyCount, err = c.detachMissingLeases(tx); err != nil {
+		if f.missingLeaseKeyCount, err = c.detachKeysFromMissingLeases(tx); err != nil {
 			return fmt.Errorf("detach keys from missing leases: %w", err)
 		}
 		rev = c.mvccLoader.Rev(c.metadata.Compaction)
@@ -97,7 +97,7 @@ func (f *File) CopyToEngine(ctx context.Context, into engine.Engine, prefix engi
 func (f *File) MissingLeaseKeyCount() int { return f.missingLeaseKeyCount }
 
 func (f *File) withReadTx(read func(tx *bbolt.Tx) error) error {
-	err := runRecoveringFromFaults(func() error { return f.db.View(read) })
+	err := runWithFaultRecovery(func() error { return f.db.View(read) })
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.path, err)
 	}
@@ -108,14 +108,14 @@ func readSnapshotMetadata(tx *bbolt.Tx) (SnapshotMetadata, error) {
 	c, err := readMetaBucket(tx)
 	if err == nil {
 		newest, _ := tx.Bucket(keyBucketName).Cursor().Last()
-		err = c.raiseRevisionToLatestRow(newest)
+		err = c.advanceRevisionToLastKey(newest)
 	}
 	return c, err
 }
 
 // advanceRevisionToLastKey sets c.Revision to the revision encoded in key, if that is higher. key is the last
 // key of etcd's key bucket, or nil if the bucket is empty.
-func (c *SnapshotMetadata) raiseRevisionToLatestRow(key []byte) error {
+func (c *SnapshotMetadata) advanceRevisionToLastKey(key []byte) error {
 	if key == nil {
 		return nil
 	}
@@ -211,7 +211,7 @@ func (c *engineImporter) copyKeys(ctx context.Context, sources []rowIterator, bu
 	for i, rows := range sources {
 		sorted := c.mvccLoader.AddPart()
 		parts[i] = func(put func(key, value []byte) error) error {
-			err := runRecoveringFromFaults(func() error { return c.copyPartition(ctx, rows, sorted, put) })
+			err := runWithFaultRecovery(func() error { return c.copyPartition(ctx, rows, sorted, put) })
 			if err == nil && remaining.Add(-1) == 0 {
 				// All rows have been read, so write the index checkpoint while the engine makes the last rows
 				// durable.
@@ -244,7 +244,7 @@ func (c *engineImporter) copyPartition(ctx context.Context, rows rowIterator, so
 		}
 		return put(key, v)
 	})
-	sorted.End()
+	sorted.Finish()
 	c.keysDigest.Add(uint64(sum))
 	return err
 }

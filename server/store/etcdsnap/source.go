@@ -29,12 +29,12 @@ type DecompressingReader struct {
 // OpenDecompressingReader opens a snapshot file, which may be a pipe unless it is a zip archive. If path is
 // the database in an etcd data directory and etcd's WAL has newer writes, it returns ErrDatabaseBehindWAL.
 func OpenDecompressingReader(path string) (*DecompressingReader, error) {
-	if err := checkDatabaseCoversWAL(path); err != nil {
+	if err := checkDatabaseNotBehindWAL(path); err != nil {
 		return nil, err
 	}
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, pathlessError{err})
+		return nil, fmt.Errorf("%s: %w", path, errorWithoutPath{err})
 	}
 	s := &DecompressingReader{path: path, file: file}
 	if err := s.detectCompression(); err != nil {
@@ -68,7 +68,7 @@ func (s *DecompressingReader) detectCompression() error {
 		return errNotAFile
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
-		return pathlessError{err}
+		return errorWithoutPath{err}
 	}
 	f := detectFormat(header)
 	switch {
@@ -178,7 +178,7 @@ func (s *DecompressingReader) copyToTempFile(ctx context.Context, dir string) (_
 	if err := os.Remove(temp.Name()); err != nil {
 		return nil, fmt.Errorf("%w: %w", errTempDirNotWritable, err)
 	}
-	buffer := make([]byte, leafReadBytes)
+	buffer := make([]byte, maxReadAheadBytes)
 	for ctx.Err() == nil {
 		n, readErr := s.Read(buffer)
 		if _, err := temp.Write(buffer[:n]); err != nil {

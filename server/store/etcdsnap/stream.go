@@ -18,9 +18,9 @@ import (
 // Snapshot RPC.
 const MaxStreamChunkBytes = 32 << 10
 
-// scanStepBytes is roughly how much data is read from the store before the generated pages are written out
+// scanChunkBytes is roughly how much data is read from the store before the generated pages are written out
 // and the work may pause. It limits the memory needed to write a snapshot.
-const scanStepBytes = 512 << 10
+const scanChunkBytes = 512 << 10
 
 var errViewChangedBetweenScans = errors.New("the data changed between two scans of the same read-only snapshot")
 
@@ -122,13 +122,13 @@ func (s *Streamer) computeLayout(ctx context.Context) error {
 	if s.layout, err = from.writeBuckets(newBoltTreeWriter(pageSizeBytes, true)); err != nil {
 		return err
 	}
-	return s.snapshotMetadata.raiseRevisionToLatestRow(newest)
+	return s.snapshotMetadata.advanceRevisionToLastKey(newest)
 }
 
-// newDatabaseRows returns iterators over the rows to write to the snapshot. The iterators call afterStep each
-// time they have read about scanStepBytes.
-func (s *Streamer) newDatabaseRows(afterStep func() error) databaseRows {
-	r, prefix := steppedReader{s.stateSnapshot, afterStep}, s.stateSnapshot.Prefix.NewKey()
+// newDatabaseRows returns iterators over the rows to write to the snapshot. The iterators call afterChunk each
+// time they have read about scanChunkBytes.
+func (s *Streamer) newDatabaseRows(afterChunk func() error) databaseRows {
+	r, prefix := chunkedScanReader{s.stateSnapshot, afterChunk}, s.stateSnapshot.Prefix.NewKey()
 	return databaseRows{
 		metadataRows: s.metadataRows,
 		forEachLease: func(fn func(lease.Lease) error) error { return lease.ForEachStoredLease(r, s.stateSnapshot.Prefix, fn) },
@@ -144,18 +144,18 @@ func (s *Streamer) newDatabaseRows(afterStep func() error) databaseRows {
 // chunkedScanReader splits each scan into shorter scans of about scanChunkBytes, and calls afterChunk between
 // them. afterChunk may block on a client. That must not happen during a scan, because an open RocksDB scan
 // pins obsolete SST files and blocks closing the engine.
-type steppedReader struct {
+type chunkedScanReader struct {
 	engine.Reader
-	afterStep func() error
+	afterChunk func() error
 }
 
-func (r steppedReader) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+func (r chunkedScanReader) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	for {
 		var next []byte
 		read := 0
 		err := r.Reader.Scan(s, from, to, func(key, value []byte) (bool, error) {
 			more, err := fn(key, value)
-			if read += pageElementBytes + len(key) + len(value); more && read >= scanStepBytes {
+			if read += pageElementBytes + len(key) + len(value); more && read >= scanChunkBytes {
 				next = slices.Concat(key, []byte{0})
 				return false, err
 			}
@@ -164,7 +164,7 @@ func (r steppedReader) Scan(s engine.Space, from, to []byte, fn func(key, value 
 		if err != nil || next == nil {
 			return err
 		}
-		if err := r.afterStep(); err != nil {
+		if err := r.afterChunk(); err != nil {
 			return err
 		}
 		from = next

@@ -22,9 +22,9 @@ type boltTreeWriter struct {
 	layoutOnly bool
 	// nextPageID is the ID that the next completed page will get.
 	nextPageID uint64
-	// openPageByLevel holds the page that is being filled at each level of the current B+ tree. The leaves
+	// currentPageByLevel holds the page that is being filled at each level of the current B+ tree. The leaves
 	// are level 0.
-	openPageByLevel []*pageBuilder
+	currentPageByLevel []*pageBuilder
 	// lastKey is the key most recently added to the current tree. It is used to check that keys are
 	// ascending.
 	lastKey []byte
@@ -45,7 +45,7 @@ type pageBuilder struct {
 }
 
 func newBoltTreeWriter(pageSize int, layoutOnly bool) *boltTreeWriter {
-	return &boltTreeWriter{pageSize: pageSize, layoutOnly: layoutOnly, nextPageID: metaPageCount, openPageByLevel: []*pageBuilder{{}}}
+	return &boltTreeWriter{pageSize: pageSize, layoutOnly: layoutOnly, nextPageID: metaPageCount, currentPageByLevel: []*pageBuilder{{}}}
 }
 
 // addRow adds a row to the current tree. flags is bucketLeafFlag if the value is a bucket, and otherwise 0.
@@ -57,7 +57,7 @@ func (w *boltTreeWriter) addRow(flags uint32, key, value []byte) error {
 		return fmt.Errorf("key %x does not sort after key %x", key, w.lastKey)
 	}
 	w.lastKey = append(w.lastKey[:0], key...)
-	p := w.openPageWithSpace(0, len(key)+len(value))
+	p := w.ensurePageHasSpace(0, len(key)+len(value))
 	e := binary.LittleEndian.AppendUint32(p.encodedElements, flags)
 	e = binary.LittleEndian.AppendUint32(e, uint32(len(p.keyValueData)))
 	e = binary.LittleEndian.AppendUint32(e, uint32(len(key)))
@@ -75,7 +75,7 @@ func (w *boltTreeWriter) addRow(flags uint32, key, value []byte) error {
 // bbolt, it inlines a tree that takes at most a quarter of a page.
 func (w *boltTreeWriter) finishBucket() []byte {
 	value := make([]byte, bucketHeaderBytes)
-	if p := w.openPageByLevel[0]; len(w.openPageByLevel) == 1 && p.sizeBytes() <= w.pageSize/4 {
+	if p := w.currentPageByLevel[0]; len(w.currentPageByLevel) == 1 && p.sizeBytes() <= w.pageSize/4 {
 		value = p.encode(value, 0, 0, 1, p.sizeBytes())
 		w.reset()
 		return value
@@ -86,53 +86,53 @@ func (w *boltTreeWriter) finishBucket() []byte {
 
 // finishTree completes the current tree and returns the ID of its root page.
 func (w *boltTreeWriter) finishTree() (root uint64) {
-	for level := 0; level+1 < len(w.openPageByLevel); level++ {
-		w.closePage(level)
+	for level := 0; level+1 < len(w.currentPageByLevel); level++ {
+		w.finishPage(level)
 	}
-	root = w.emitPage(len(w.openPageByLevel) - 1)
+	root = w.emitPage(len(w.currentPageByLevel) - 1)
 	w.reset()
 	return root
 }
 
 func (w *boltTreeWriter) reset() {
-	w.openPageByLevel, w.lastKey = w.openPageByLevel[:1], w.lastKey[:0]
-	w.openPageByLevel[0].reset()
+	w.currentPageByLevel, w.lastKey = w.currentPageByLevel[:1], w.lastKey[:0]
+	w.currentPageByLevel[0].reset()
 }
 
 // addChildToBranch adds the page with the given ID and first key as a child of the branch page that is being
 // filled at the given tree level.
 func (w *boltTreeWriter) addChildToBranch(level int, key []byte, id uint64) {
-	p := w.openPageWithSpace(level, len(key))
+	p := w.ensurePageHasSpace(level, len(key))
 	e := binary.LittleEndian.AppendUint32(p.encodedElements, uint32(len(p.keyValueData)))
 	e = binary.LittleEndian.AppendUint32(e, uint32(len(key)))
 	p.encodedElements = binary.LittleEndian.AppendUint64(e, id)
 	p.keyValueData = append(p.keyValueData, key...)
 }
 
-// openPageWithSpace returns the page that is being filled at a tree level. If another element with size bytes
+// ensurePageHasSpace returns the page that is being filled at a tree level. If another element with size bytes
 // of data would not fit, it first completes that page and starts a new one.
-func (w *boltTreeWriter) openPageWithSpace(level, size int) *pageBuilder {
-	p := w.openPageByLevel[level]
+func (w *boltTreeWriter) ensurePageHasSpace(level, size int) *pageBuilder {
+	p := w.currentPageByLevel[level]
 	switch {
 	case p.elementCount() < minElementsPerPage || p.sizeBytes()+pageElementBytes+size <= w.pageSize:
 	case level == 0:
-		w.closePage(level)
+		w.finishPage(level)
 	case p.elementCount() > minElementsPerPage:
 		// bbolt requires at least two children in every branch page, including the last one of a level. To
 		// guarantee that, move this page's last child to the next page.
 		key, id := p.removeLastChild()
-		w.closePage(level)
+		w.finishPage(level)
 		w.addChildToBranch(level, key, id)
 	}
 	return p
 }
 
-// closePage completes the page that is being filled at a tree level and adds it to its parent branch page.
+// finishPage completes the page that is being filled at a tree level and adds it to its parent branch page.
 // The next page of that level reuses its memory.
-func (w *boltTreeWriter) closePage(level int) {
-	p, id := w.openPageByLevel[level], w.emitPage(level)
-	if level+1 == len(w.openPageByLevel) {
-		w.openPageByLevel = append(w.openPageByLevel, &pageBuilder{})
+func (w *boltTreeWriter) finishPage(level int) {
+	p, id := w.currentPageByLevel[level], w.emitPage(level)
+	if level+1 == len(w.currentPageByLevel) {
+		w.currentPageByLevel = append(w.currentPageByLevel, &pageBuilder{})
 	}
 	w.addChildToBranch(level+1, p.firstKey(level), id)
 	p.reset()
@@ -141,7 +141,7 @@ func (w *boltTreeWriter) closePage(level int) {
 // emitPage assigns the next page ID to the page that is being filled at a tree level, and appends the encoded
 // page to emittedPages.
 func (w *boltTreeWriter) emitPage(level int) (id uint64) {
-	p, id := w.openPageByLevel[level], w.nextPageID
+	p, id := w.currentPageByLevel[level], w.nextPageID
 	pages := (p.sizeBytes() + w.pageSize - 1) / w.pageSize
 	w.nextPageID += uint64(pages)
 	if !w.layoutOnly {

@@ -24,10 +24,10 @@ import (
 // database only periodically, so the database lacks the last writes after a crash.
 var ErrDatabaseBehindWAL = errors.New("the database may lack acknowledged writes")
 
-// checkDatabaseCoversWAL returns ErrDatabaseBehindWAL if path is member/snap/db in an etcd data directory and
+// checkDatabaseNotBehindWAL returns ErrDatabaseBehindWAL if path is member/snap/db in an etcd data directory and
 // member/wal has writes that the database lacks. It returns nil for any other file, and for a database whose
 // WAL is stored elsewhere.
-func checkDatabaseCoversWAL(path string) error {
+func checkDatabaseNotBehindWAL(path string) error {
 	segments, err := listWALSegments(path)
 	if err == nil && len(segments) == 0 {
 		return nil

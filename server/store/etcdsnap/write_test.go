@@ -168,7 +168,7 @@ func (h *hookedView) Scan(s engine.Space, from, to []byte, fn func(k, v []byte) 
 func newHookedView(t *testing.T) (*state.Snapshot, *hookedView) {
 	s := newFullStore(t)
 	for range 20 {
-		s.put("big", string(make([]byte, scanStepBytes/5)), 0)
+		s.put("big", string(make([]byte, scanChunkBytes/5)), 0)
 	}
 	view := *s.snapshot()
 	hooked := &hookedView{Snapshot: view.Snapshot}
@@ -263,7 +263,7 @@ func TestComposeWritesOneFile(t *testing.T) {
 				return err
 			}
 		}
-		if info, err := os.Stat(path); err != nil || info.Size() < scanStepBytes {
+		if info, err := os.Stat(path); err != nil || info.Size() < scanChunkBytes {
 			t.Errorf("the rows are not written to the file as they arrive: %v", err)
 		}
 		return nil

@@ -55,7 +55,7 @@ func (r *Registry) Demote() {
 
 // isTimerRunning reports whether the expiry timer of a lease is running. The caller must hold mu.
 func (r *Registry) isTimerRunning(e *leaseEntry) bool {
-	return r.isPrimary && e.timerPromotionCount == r.promotionCount
+	return r.isPrimary && e.promotionCountAtTimerStart == r.promotionCount
 }
 
 // IsPrimary reports whether this registry tracks lease expiry, which is the case between Promote and Demote.
@@ -69,7 +69,7 @@ func (r *Registry) IsPrimary() bool {
 func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e, err := r.lookupWithTimer(id, now)
+	e, err := r.lookupAndStartTimer(id, now)
 	if err != nil {
 		return 0, err
 	}
@@ -89,7 +89,7 @@ func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 func (r *Registry) RemainingTTL(id ID, now time.Time) (time.Duration, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e, err := r.lookupWithTimer(id, now)
+	e, err := r.lookupAndStartTimer(id, now)
 	if err != nil {
 		return 0, err
 	}
@@ -141,9 +141,9 @@ func (e *leaseEntry) remainingTTL(now time.Time) time.Duration {
 	return max(e.deadline.Sub(now), 0)
 }
 
-// lookupWithTimer returns the lease with the given ID, and starts its expiry timer if that is not running
+// lookupAndStartTimer returns the lease with the given ID, and starts its expiry timer if that is not running
 // yet.
-func (r *Registry) lookupWithTimer(id ID, now time.Time) (*leaseEntry, error) {
+func (r *Registry) lookupAndStartTimer(id ID, now time.Time) (*leaseEntry, error) {
 	if !r.isPrimary {
 		return nil, ErrNotPrimary
 	}
@@ -159,7 +159,7 @@ func (r *Registry) lookupWithTimer(id ID, now time.Time) (*leaseEntry, error) {
 
 func (r *Registry) startTimer(e *leaseEntry, now time.Time) {
 	e.deadline = r.initialDeadline(e, now)
-	e.nextCheckAt, e.reportedExpired, e.timerPromotionCount = e.deadline, false, r.promotionCount
+	e.nextCheckAt, e.reportedExpired, e.promotionCountAtTimerStart = e.deadline, false, r.promotionCount
 	delete(r.leasesAwaitingTimer, e.ID)
 	r.expiryQueue.push(e)
 }

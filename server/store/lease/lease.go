@@ -65,9 +65,9 @@ type leaseEntry struct {
 	nextCheckAt time.Time
 	// reportedExpired is set once PollExpired has reported the lease as expired.
 	reportedExpired bool
-	// timerPromotionCount is the value that Registry.promotionCount had when the lease's expiry timer was
+	// promotionCountAtTimerStart is the value that Registry.promotionCount had when the lease's expiry timer was
 	// started. If the two differ, the timer was started in an earlier leadership term and is no longer valid.
-	timerPromotionCount uint32
+	promotionCountAtTimerStart uint32
 	// heapIndex is the index in Registry.expiryQueue, and listIndex the index in Registry.leaseList.
 	heapIndex, listIndex int32
 }

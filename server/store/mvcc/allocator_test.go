@@ -17,7 +17,7 @@ func TestLargeDeleteKeepsNoMemory(t *testing.T) {
 	if n := cap(s.writer.buffers.eventBuffer); n > eventPointersPerAlloc {
 		t.Errorf("room for %d events is kept", n)
 	}
-	for _, rows := range s.writer.buffers.spareRowSlices {
+	for _, rows := range s.writer.buffers.reusableRowSlices {
 		if cap(rows) > maxReusedSliceCap {
 			t.Errorf("room for %d rows is kept", cap(rows))
 		}

@@ -26,7 +26,7 @@ type rowFetcher struct {
 	kvAllocator     slabAllocator[mvccpb.KeyValue]
 	// readOrder lists the rows to load next, sorted by revision, because engines read them fastest in that
 	// order.
-	readOrder []rowReadPosition
+	readOrder []rowToLoad
 	// engineKeyBuffer is the memory that the slices in engineKeys point into.
 	engineKeyBuffer []byte
 	// engineKeys holds the engine key for each element of readOrder.
@@ -62,9 +62,9 @@ type pendingKV struct {
 // slice, because nil means that the row has not been loaded yet.
 var releasedRowSentinel = []byte{}
 
-// rowReadPosition is a row to load from the engine. It holds the row's revision and batchIndex, the index of
+// rowToLoad is a row to load from the engine. It holds the row's revision and batchIndex, the index of
 // the pendingKV that receives the row.
-type rowReadPosition struct {
+type rowToLoad struct {
 	mainRev    int64
 	subRev     uint32
 	batchIndex int32
@@ -323,11 +323,11 @@ func (f *rowFetcher) sortByRevision(part []pendingKV) {
 		if part[i].encodedRow != nil {
 			continue
 		}
-		f.readOrder = append(f.readOrder, rowReadPosition{part[i].revision.Main, part[i].revision.Sub, int32(i)})
+		f.readOrder = append(f.readOrder, rowToLoad{part[i].revision.Main, part[i].revision.Sub, int32(i)})
 		ascending = ascending && (i == 0 || part[i-1].revision.Before(part[i].revision))
 	}
 	if !ascending {
-		slices.SortFunc(f.readOrder, func(a, b rowReadPosition) int {
+		slices.SortFunc(f.readOrder, func(a, b rowToLoad) int {
 			if a.mainRev != b.mainRev {
 				return cmp.Compare(a.mainRev, b.mainRev)
 			}

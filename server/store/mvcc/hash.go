@@ -132,7 +132,7 @@ type kvHasher struct {
 	crc                  uint32
 	// If targetCompactRev is nonzero, the hasher also computes reclaimableBytes, the size of the rows that a
 	// compaction to that revision will remove.
-	sweepTargetRev, reclaimableBytes int64
+	targetCompactRev, reclaimableBytes int64
 	// nextKey and endKey bound the engine keys that remain to be hashed.
 	nextKey, endKey []byte
 }
@@ -183,7 +183,7 @@ func (h *kvHasher) hashRow(key, row []byte) error {
 	if err != nil {
 		return err
 	}
-	if h.sweepTargetRev > 0 {
+	if h.targetCompactRev > 0 {
 		if err := h.addReclaimableBytes(at, key, row); err != nil {
 			return err
 		}
@@ -211,7 +211,7 @@ func (h *kvHasher) addReclaimableBytes(at keyindex.Revision, key, row []byte) er
 	h.store.mu.RLock()
 	defer h.store.mu.RUnlock()
 	x := h.store.index
-	if id := x.Find(kv.Key); id == 0 || x.IsRevisionCompactable(id, at, h.sweepTargetRev) {
+	if id := x.Find(kv.Key); id == 0 || x.IsRevisionCompactable(id, at, h.targetCompactRev) {
 		h.reclaimableBytes += rowSizeBytes(key, row)
 	}
 	return nil

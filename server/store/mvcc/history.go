@@ -125,7 +125,7 @@ func (h *historyReader) readRows(from int64) error {
 // scanRow adds a scanned row if it matches the filter.
 func (h *historyReader) scanRow(key, row []byte) (more bool, err error) {
 	at, err := parseRowKey(key)
-	if err != nil || h.stopIfFullBefore(at) {
+	if err != nil || h.stopIfResultFull(at) {
 		return false, err
 	}
 	if h.filter.Keys == nil {
@@ -138,16 +138,16 @@ func (h *historyReader) scanRow(key, row []byte) (more bool, err error) {
 	if h.filter.Keys.Contains(kv.Key) {
 		return h.addRow(at, row), nil
 	}
-	if h.remainingScanCost -= scanRowCost + len(row); h.remainingScanCost < 0 {
+	if h.remainingScanCost -= costPerScannedRow + len(row); h.remainingScanCost < 0 {
 		h.indexLookupFromRev = at.Main
 	}
 	return h.indexLookupFromRev == 0, nil
 }
 
-// stopIfFullBefore reports whether the result is full, so that the read must stop before the row with the
+// stopIfResultFull reports whether the result is full, so that the read must stop before the row with the
 // given revision. The read stops only between revisions. When it stops, the row's revision is recorded as the
 // next one to read.
-func (h *historyReader) stopIfFullBefore(at Revision) bool {
+func (h *historyReader) stopIfResultFull(at Revision) bool {
 	if n := len(h.rows); n == 0 || h.sizeBytes < h.maxBytes || h.rows[n-1].revision.Main == at.Main {
 		return false
 	}

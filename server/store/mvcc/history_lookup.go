@@ -16,9 +16,9 @@ import (
 //
 // The unit of cost is one scanned byte.
 const (
-	scanRowCost   = 256
-	visitKeyCost  = 32
-	seekRangeCost = 256
+	costPerScannedRow = 256
+	costPerVisitedKey = 32
+	costPerRangeSeek  = 256
 )
 
 // estimateIndexLookupCost estimates the cost of finding the changes of the given keys through the key index.
@@ -27,7 +27,7 @@ func (s *Store) estimateIndexLookupCost(keys *KeySet) (cost int) {
 	for part := range slices.Chunk(keys.ranges, maxKeysPerLock) {
 		s.mu.RLock()
 		for _, r := range part {
-			cost += seekRangeCost + visitKeyCost*s.index.EstimateKeysInRange(r.From, r.To)
+			cost += costPerRangeSeek + costPerVisitedKey*s.index.EstimateKeysInRange(r.From, r.To)
 		}
 		s.mu.RUnlock()
 	}
@@ -78,7 +78,7 @@ func (h *historyReader) fetchRows(changes []Revision) error {
 			if row == nil {
 				return newMissingRowError(changes[i])
 			}
-			if h.stopIfFullBefore(changes[i]) || !h.addRow(changes[i], row) {
+			if h.stopIfResultFull(changes[i]) || !h.addRow(changes[i], row) {
 				return nil
 			}
 		}

@@ -178,15 +178,15 @@ func (s *Store) finishLargeDeletes(intents []LargeDelete) error {
 // CheckNoPendingLargeDeletes returns ErrDeletePending if r has an unfinished large delete for the keyspace. It needs
 // no open Store.
 func CheckNoPendingLargeDeletes(r engine.Reader, prefix engine.KeyPrefix) error {
-	intents, err := readDeleteIntents(r, prefix)
+	intents, err := readPendingDeleteRecords(r, prefix)
 	if len(intents) > 0 {
 		return ErrDeletePending
 	}
 	return err
 }
 
-// readDeleteIntents reads the stored records of unfinished large deletes, oldest first.
-func readDeleteIntents(r engine.Reader, prefix engine.KeyPrefix) (intents []LargeDelete, err error) {
+// readPendingDeleteRecords reads the stored records of unfinished large deletes, oldest first.
+func readPendingDeleteRecords(r engine.Reader, prefix engine.KeyPrefix) (intents []LargeDelete, err error) {
 	from := prefix.NewKey(deleteIntentKeyPrefix)
 	err = r.Scan(engine.MetaSpace, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
 		d, err := decodeDeleteIntent(key[len(from):], value)

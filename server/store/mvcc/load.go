@@ -52,8 +52,8 @@ func (p *BulkLoadPart) AddRow(key, row []byte) error {
 	return nil
 }
 
-// End must be called after the last row.
-func (p *BulkLoadPart) End() { p.sorter.Finish() }
+// Finish must be called after the last row.
+func (p *BulkLoadPart) Finish() { p.sorter.Finish() }
 
 // Rev returns the current revision that the store will have when it is opened with the loaded rows and the
 // compaction state c.

@@ -38,7 +38,7 @@ func loadedCheckpoint(t *testing.T, s *Store, partRows int) []byte {
 	err := s.engine.Scan(engine.RevisionsSpace, nil, nil, func(key, row []byte) (bool, error) {
 		err := part.AddRow(key, row)
 		if n++; n%partRows == 0 {
-			part.End()
+			part.Finish()
 			part = l.AddPart()
 		}
 		return true, err
@@ -46,7 +46,7 @@ func loadedCheckpoint(t *testing.T, s *Store, partRows int) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	part.End()
+	part.Finish()
 	c, err := ReadCompactionState(s.engine, s.prefix)
 	if err != nil {
 		t.Fatal(err)

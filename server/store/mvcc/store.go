@@ -50,7 +50,7 @@ type Store struct {
 	// rowBytes is the size of the rows' keys and values; see size.go. Only the apply goroutine writes it.
 	rowBytes atomic.Int64
 
-	// compactionHashes holds the hashes of the latest compactions, oldest first. A compactionSweep appends to it under
+	// compactionHashes holds the hashes of the latest compactions, oldest first. A physicalCompaction appends to it under
 	// mu.
 	compactionHashes []compactionHash
 
@@ -58,11 +58,11 @@ type Store struct {
 	// progress by the epoch, 0 or 1, in which they started.
 	//
 	// A read checks its revision against compactRev or oldestRetainedRev and increments its counter without
-	// releasing mu in between. A compactionSweep switches to the other epoch and waits until the old counter
+	// releasing mu in between. A physicalCompaction switches to the other epoch and waits until the old counter
 	// is 0. Any read that runs while rows are being removed is therefore at or above the compact revision,
 	// and needs none of those rows.
 	//
-	// Invariant: readerCountByEpoch[1-readerEpoch] is 0 except while a compactionSweep waits.
+	// Invariant: readerCountByEpoch[1-readerEpoch] is 0 except while a physicalCompaction waits.
 	readerCountByEpoch [2]atomic.Int64
 	readerEpoch        int
 
@@ -74,9 +74,9 @@ type Store struct {
 	rowsSinceDeleteStep int
 	// onLeaseDetach is the optional callback set by OnLeaseDetach.
 	onLeaseDetach func(lease int64, key []byte)
-	// activeSweep is the compaction whose rows are being removed, or nil.
-	activeSweep     *compactionSweep
-	compactionStats CompactionStats
+	// activeCompaction is the compaction whose rows are being removed, or nil.
+	activeCompaction *physicalCompaction
+	compactionStats  CompactionStats
 	// compactRevAtOpen is the store's compact revision at the time it was opened. The compaction to that
 	// revision may have been interrupted after removing some of its rows.
 	compactRevAtOpen int64
@@ -126,7 +126,7 @@ func (s *Store) open(c CompactionState) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("rebuild the key index for prefix %d: %w", s.prefix, err)
 	}
-	intents, err := readDeleteIntents(s.engine, s.prefix)
+	intents, err := readPendingDeleteRecords(s.engine, s.prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -177,20 +177,20 @@ func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error
 		}
 		sorter.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 		if sorter.SizeBytes() >= sortedBytes {
-			err = s.setIndexFromSorted(sorter)
+			err = s.buildIndexFromSortedRows(sorter)
 			sorter = nil
 		}
 		return err == nil, err
 	})
 	if err == nil && sorter != nil {
-		err = s.setIndexFromSorted(sorter)
+		err = s.buildIndexFromSortedRows(sorter)
 	}
 	s.rowBytes.Store(sizeBytes)
 	return last, err
 }
 
-// setIndexFromSorted builds the index of an empty store from sorted rows.
-func (s *Store) setIndexFromSorted(rows *keyindex.RevisionSorter) (err error) {
+// buildIndexFromSortedRows builds the index of an empty store from sorted rows.
+func (s *Store) buildIndexFromSortedRows(rows *keyindex.RevisionSorter) (err error) {
 	rows.Finish()
 	if s.index, err = rows.BuildIndex(); err != nil {
 		// The rows are inconsistent, e.g. a key has the same revision twice.

@@ -9,13 +9,13 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// compactionSweep is the physical phase of a compaction, which removes the rows that are no longer readable.
-type compactionSweep struct {
+// physicalCompaction is the physical phase of a compaction, which removes the rows that are no longer readable.
+type physicalCompaction struct {
 	// compactRev is the revision that this compaction compacts to.
 	compactRev int64
-	// olderReaderCount counts the unfinished reads that started before this compaction. No row is removed
+	// preCompactionReadCount counts the unfinished reads that started before this compaction. No row is removed
 	// until it is 0.
-	olderReaderCount *atomic.Int64
+	preCompactionReadCount *atomic.Int64
 	// hasher computes the hash that HashKV returns for this compaction's revision, and is nil once the hash
 	// is complete. The hash is discarded if the compaction was resumed after a restart, because some rows may
 	// already be gone.
@@ -70,14 +70,14 @@ func (s *Store) CompactStep(maxRows int, offload func(*BackgroundScan)) (done bo
 	if s.HasPendingDeletes() {
 		return false, nil
 	}
-	if s.activeSweep == nil {
+	if s.activeCompaction == nil {
 		if s.finishedCompactRev.Load() >= s.CompactRev() {
 			return true, nil
 		}
-		s.beginCompactionSweep(offload)
+		s.startPhysicalCompaction(offload)
 	}
-	w := s.activeSweep
-	if hashed, err := s.pollSweepHash(maxRows); err != nil || !hashed || w.olderReaderCount.Load() != 0 {
+	w := s.activeCompaction
+	if hashed, err := s.pollCompactionHash(maxRows); err != nil || !hashed || w.preCompactionReadCount.Load() != 0 {
 		return false, err
 	}
 	b := engine.NewBatch()
@@ -97,7 +97,7 @@ func (s *Store) CompactStep(maxRows int, offload func(*BackgroundScan)) (done bo
 	}
 	s.compactionStats.FinishedCount++
 	s.rowBytes.Add(-w.reclaimableBytes)
-	s.activeSweep = nil
+	s.activeCompaction = nil
 	s.finishedCompactRev.Store(w.compactRev)
 	return s.BackgroundWorkDone(), nil
 }
@@ -105,18 +105,18 @@ func (s *Store) CompactStep(maxRows int, offload func(*BackgroundScan)) (done bo
 // CompactionStats returns the totals of CompactStep. It must be called on the apply goroutine.
 func (s *Store) CompactionStats() CompactionStats { return s.compactionStats }
 
-func (s *Store) beginCompactionSweep(offload func(*BackgroundScan)) {
+func (s *Store) startPhysicalCompaction(offload func(*BackgroundScan)) {
 	s.mu.Lock()
-	w := &compactionSweep{compactRev: s.compactRev.Load(), olderReaderCount: &s.readerCountByEpoch[s.readerEpoch]}
+	w := &physicalCompaction{compactRev: s.compactRev.Load(), preCompactionReadCount: &s.readerCountByEpoch[s.readerEpoch]}
 	s.readerEpoch = 1 - s.readerEpoch
 	s.oldestRetainedRev.Store(w.compactRev)
 	s.mu.Unlock()
-	s.activeSweep = w
+	s.activeCompaction = w
 	if s.finishedCompactRev.Load() >= s.compactRevAtOpen || s.tracksRowBytes() {
 		w.hasher = &kvHasher{store: s, compactRev: s.finishedCompactRev.Load()}
 		w.hasher.startAtRevision(w.compactRev)
 		if s.tracksRowBytes() {
-			w.hasher.sweepTargetRev = w.compactRev
+			w.hasher.targetCompactRev = w.compactRev
 		}
 		w.hashScan = NewBackgroundScan(w.hasher.hashRows, offload)
 	}
@@ -124,8 +124,8 @@ func (s *Store) beginCompactionSweep(offload func(*BackgroundScan)) {
 
 // pollCompactionHash reports whether the hash that is computed before a compaction is ready, and if so
 // records it.
-func (s *Store) pollSweepHash(maxRows int) (done bool, err error) {
-	w := s.activeSweep
+func (s *Store) pollCompactionHash(maxRows int) (done bool, err error) {
+	w := s.activeCompaction
 	if w.hasher == nil {
 		return true, nil
 	}
@@ -142,7 +142,7 @@ func (s *Store) pollSweepHash(maxRows int) (done bool, err error) {
 // stageCompactedRowDeletes adds the deletion of up to maxRows compacted rows to b, and reports whether the
 // compaction has more keys to process.
 func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (more bool) {
-	w := s.activeSweep
+	w := s.activeCompaction
 	w.indexRemovals = w.indexRemovals[:0]
 	rows, visits := maxRows, maxRows*maxKeyVisitsPerRemovedRow
 	s.index.Ascend(w.resumeKey, nil, func(id keyindex.KeyID, _ bool) bool {

@@ -25,7 +25,7 @@ func TestLongHistoryIsCutOnce(t *testing.T) {
 		if done, err = s.CompactStep(step, nil); err != nil {
 			t.Fatal(err)
 		}
-		if s.activeSweep != nil && len(s.activeSweep.indexRemovals) > 0 {
+		if s.activeCompaction != nil && len(s.activeCompaction.indexRemovals) > 0 {
 			cuts++
 		}
 		r, err := s.Range([]byte("k"), nil, RangeOptions{})

@@ -66,14 +66,14 @@ type WriterMemory struct {
 	scratchChanges []keyindex.KeyChange
 	// scratchKV is scratch space for ForEachKey.
 	scratchKV mvccpb.KeyValue
-	// spareRowSlices holds empty slices that later write batches reuse for their rows, to avoid allocations.
-	spareRowSlices [][]stagedRow
+	// reusableRowSlices holds empty slices that later write batches reuse for their rows, to avoid allocations.
+	reusableRowSlices [][]stagedRow
 	// scratchKey is scratch space for the user key or engine key being written.
 	scratchKey []byte
 }
 
-// maxSpareRowSlices limits the number of slices in WriterMemory.spareRowSlices.
-const maxSpareRowSlices = 16
+// maxReusableRowSlices limits the number of slices in WriterMemory.reusableRowSlices.
+const maxReusableRowSlices = 16
 
 // stagedRow is a revision written by the current batch.
 type stagedRow struct {
@@ -100,8 +100,8 @@ func (m *WriterMemory) newPrevKVFetcher() rowFetcher {
 func (s *Store) BeginBatch(b *engine.Batch) *Writer {
 	w := &s.writer
 	w.batch, w.batchOpen = b, true
-	if n := len(w.buffers.spareRowSlices); n > 0 && w.stagedRows == nil {
-		w.stagedRows, w.buffers.spareRowSlices = w.buffers.spareRowSlices[n-1], w.buffers.spareRowSlices[:n-1]
+	if n := len(w.buffers.reusableRowSlices); n > 0 && w.stagedRows == nil {
+		w.stagedRows, w.buffers.reusableRowSlices = w.buffers.reusableRowSlices[n-1], w.buffers.reusableRowSlices[:n-1]
 	}
 	w.batchStartRev, w.rev, w.compactRev = s.publishedRev.Load(), s.publishedRev.Load(), s.compactRev.Load()
 	w.nextSubRev, w.events, w.skipPrevValues, w.stagedBytes = 0, nil, false, 0
@@ -380,8 +380,8 @@ func (w *Writer) Publish() {
 func (w *Writer) releaseMemory() {
 	clear(w.stagedRows)
 	clear(w.pendingPrevKVs)
-	if len(w.buffers.spareRowSlices) < maxSpareRowSlices && cap(w.stagedRows) <= maxReusedSliceCap {
-		w.buffers.spareRowSlices = append(w.buffers.spareRowSlices, w.stagedRows[:0])
+	if len(w.buffers.reusableRowSlices) < maxReusableRowSlices && cap(w.stagedRows) <= maxReusedSliceCap {
+		w.buffers.reusableRowSlices = append(w.buffers.reusableRowSlices, w.stagedRows[:0])
 	}
 	w.stagedRows, w.events, w.largeDeletes, w.batch = nil, nil, nil, nil
 	if w.store.sharesEngine {

@@ -48,7 +48,7 @@ func (m *Machine) Apply(entries []Entry) (ApplyResult, error) {
 		m.fatalErr = fmt.Errorf("apply after index %d: %w", m.published.Load().appliedIndex, err)
 		return ApplyResult{}, m.fatalErr
 	}
-	m.compactionSignal.setPending(!m.kv.BackgroundWorkDone() || len(m.backgroundWorkQueue) > 0)
+	m.compactionDoneSignal.setPending(!m.kv.BackgroundWorkDone() || len(m.backgroundWorkQueue) > 0)
 	return out, nil
 }
 
@@ -123,7 +123,7 @@ type batchState struct {
 	softDeletedKeyspaces, purgedKeyspaces []*Keyspace
 	// importedKeyspaceIDs lists the keyspaces into which the current entry has imported rows.
 	importedKeyspaceIDs []KeyspaceID
-	responseReads       responseReads
+	responseReadTracker responseReadTracker
 	// prevValueBytes counts the bytes read for the previous values of watch events.
 	prevValueBytes int
 }
@@ -155,8 +155,8 @@ type applier struct {
 	// reusedWriteTxn and reusedPutRequest are reused for each command, so nothing may retain them.
 	reusedWriteTxn   writeTxn
 	reusedPutRequest pb.PutRequest
-	// spareResponseSlots holds preallocated responses for the next puts.
-	spareResponseSlots []putResponseSlot
+	// preallocatedPutResponses holds preallocated responses for the next puts.
+	preallocatedPutResponses []putResponseWithHeader
 }
 
 // applyBatch applies as many of the entries as fit into one engine batch.
@@ -175,7 +175,7 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 		}
 		out.EntryResults[i] = r
 		next.appliedIndex, next.appliedTerm = e.Index, e.Term
-		if a.engineBatch.SizeBytes() > maxBatchBytes || a.engineBatch.Len() > maxBatchOps || a.responseReads.remainingBudgetBytes <= 0 {
+		if a.engineBatch.SizeBytes() > maxBatchBytes || a.engineBatch.Len() > maxBatchOps || a.responseReadTracker.remainingBudgetBytes <= 0 {
 			out.EntryResults = out.EntryResults[:i+1]
 			break
 		}
@@ -256,7 +256,7 @@ func (m *Machine) beginBatch(p *publishedGroupState, entries []Entry) *applier {
 	for i := range entries {
 		commands += len(entries[i].Commands)
 	}
-	m.batchState = batchState{machine: m, engineBatch: m.reusedEngineBatch, cluster: p.cluster, responseReads: responseReads{remainingBudgetBytes: m.opts.ReadBudgetBytes}}
+	m.batchState = batchState{machine: m, engineBatch: m.reusedEngineBatch, cluster: p.cluster, responseReadTracker: responseReadTracker{remainingBudgetBytes: m.opts.ReadBudgetBytes}}
 	m.applier.resetForBatch(&m.batchState, m.Keyspace, m.canSkipPrevValues)
 	m.applier.events = make([]RevisionEvents, 0, commands)
 	return &m.applier
@@ -268,7 +268,7 @@ func (a *applier) resetForBatch(s *batchState, k *Keyspace, skipPrevValues func(
 	*a = applier{
 		batchState: s, keyspace: k, keyPrefix: k.keyPrefix, leases: k.leases, kvWriter: k.kv.BeginBatch(s.engineBatch),
 		authState: current.auth, alarms: current.alarms, tokens: k.tokens, compactRev: k.kv.CompactRev(), currentRev: k.kv.Rev(),
-		spareResponseSlots: a.spareResponseSlots,
+		preallocatedPutResponses: a.preallocatedPutResponses,
 	}
 	if k.FeatureLevel() >= FeatureLevelLargeDeletes {
 		a.kvWriter.SetMaxTombstones(s.machine.opts.MaxTombstonesPerBatch)
@@ -279,9 +279,9 @@ func (a *applier) resetForBatch(s *batchState, k *Keyspace, skipPrevValues func(
 	}
 }
 
-// forKeyspace returns the applier for a keyspace, or nil if the keyspace does not exist, is still being
+// applierForKeyspace returns the applier for a keyspace, or nil if the keyspace does not exist, is still being
 // imported or is stored in another Raft group.
-func (a *applier) forKeyspace(id KeyspaceID) *applier {
+func (a *applier) applierForKeyspace(id KeyspaceID) *applier {
 	if id == DefaultKeyspace {
 		return a
 	}
@@ -301,7 +301,7 @@ func (a *applier) forKeyspace(id KeyspaceID) *applier {
 
 func (a *applier) applyEntry(e Entry) (EntryResult, error) {
 	var r EntryResult
-	a.entryIndex, a.entryTerm, a.importedKeyspaceIDs, a.responseReads.noClientWaiting = e.Index, e.Term, a.importedKeyspaceIDs[:0], e.NoClientWaiting
+	a.entryIndex, a.entryTerm, a.importedKeyspaceIDs, a.responseReadTracker.noClientWaiting = e.Index, e.Term, a.importedKeyspaceIDs[:0], e.NoClientWaiting
 	if e.MemberChange != nil {
 		r.MemberChangeResult = a.applyMemberChange(*e.MemberChange)
 	}
@@ -312,16 +312,16 @@ func (a *applier) applyEntry(e Entry) (EntryResult, error) {
 		if i%mvcc.MaxPrefetchKeys == 0 {
 			a.prefetchIndexEntries(e.Commands[i:])
 		}
-		resp, err := a.forKeyspace(c.Keyspace).applyCommand(c)
+		resp, err := a.applierForKeyspace(c.Keyspace).applyCommand(c)
 		if err != nil && !isCommandError(err) {
 			return EntryResult{}, fmt.Errorf("command %d: %w", i, err)
 		}
 		if err != nil {
 			r.CommandResults[i].Err = err
 		} else {
-			r.CommandResults[i] = CommandResult{Response: resp, DeferredReads: a.responseReads.deferredReads}
+			r.CommandResults[i] = CommandResult{Response: resp, DeferredReads: a.responseReadTracker.deferredReads}
 		}
-		a.responseReads.deferredReads = nil
+		a.responseReadTracker.deferredReads = nil
 	}
 	return r, nil
 }
@@ -332,7 +332,7 @@ func isCommandError(err error) bool {
 	for _, known := range []error{
 		ErrKeyNotFound, ErrNoSpace, ErrCorrupt, ErrMalformedCommand,
 		ErrMemberIDRemoved, ErrMemberNotFound, ErrPeerURLExists, ErrMembersChanged,
-		ErrKeyspaceNotFound, ErrKeyspaceExists, ErrNameOfDeletedKeyspace, ErrInvalidKeyspaceName, ErrTooManyKeyspaces, ErrNotDefaultKeyspace,
+		ErrKeyspaceNotFound, ErrKeyspaceExists, ErrNameUsedByDeletedKeyspace, ErrInvalidKeyspaceName, ErrTooManyKeyspaces, ErrNotDefaultKeyspace,
 		ErrKeyspaceMoving, ErrStalePlacement, ErrGroupExists, ErrGroupNotFound, ErrTooManyGroups, ErrLastVoter,
 		mvcc.ErrCompacted, mvcc.ErrFutureRev,
 		lease.ErrNotFound, lease.ErrExists, lease.ErrTTLTooLarge,
@@ -437,13 +437,13 @@ func (a *applier) applyGroupCommand(c Command) (proto.Message, error) {
 // new command kind or format instead of a new field.
 func decodeCommandBody(body []byte, into proto.Message) error {
 	if err := proto.Unmarshal(body, into); err != nil {
-		return wrapMalformed(into, err)
+		return newMalformedCommandError(into, err)
 	}
 	return nil
 }
 
-// wrapMalformed wraps a protobuf decoding error in ErrMalformedCommand.
-func wrapMalformed(request proto.Message, err error) error {
+// newMalformedCommandError wraps a protobuf decoding error in ErrMalformedCommand.
+func newMalformedCommandError(request proto.Message, err error) error {
 	return fmt.Errorf("%w: %T: %w", ErrMalformedCommand, request, err)
 }
 

@@ -16,8 +16,8 @@ func (k CommandKind) changesAuth() bool {
 	return k >= KindAuthEnable && k <= KindRoleRevokePermission && k != KindAuthenticate || k == KindRoleReplacePermission
 }
 
-// GrowsAuthState reports whether commands of this kind can increase the size of the stored users and roles.
-func (k CommandKind) GrowsAuthState() bool {
+// AddsAuthData reports whether commands of this kind can increase the size of the stored users and roles.
+func (k CommandKind) AddsAuthData() bool {
 	switch k {
 	case KindUserAdd, KindUserChangePassword, KindUserGrantRole, KindRoleAdd, KindRoleGrantPermission, KindRoleReplacePermission:
 		return true

@@ -27,7 +27,7 @@ func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (mo
 	if err != nil {
 		return false, err
 	}
-	if err := m.stepNextKeyspace(maxRows, offload); err != nil {
+	if err := m.runNextKeyspaceBackgroundStep(maxRows, offload); err != nil {
 		return false, err
 	}
 	if len(m.keyspaceIDsToPurge) > 0 {
@@ -36,7 +36,7 @@ func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (mo
 		}
 	}
 	done = done && !slices.ContainsFunc(m.backgroundWorkQueue, (*Keyspace).canRunBackgroundStep)
-	m.compactionSignal.setPending(!done)
+	m.compactionDoneSignal.setPending(!done)
 	return !done || len(m.keyspaceIDsToPurge) > 0, nil
 }
 
@@ -66,9 +66,9 @@ func (k *Keyspace) canRunBackgroundStep() bool {
 	return k.compactionPauseCount.Load() == 0 || k.kv.HasPendingDeletes()
 }
 
-// stepNextKeyspace does one step of background work for the next keyspace in backgroundWorkQueue, round
+// runNextKeyspaceBackgroundStep does one step of background work for the next keyspace in backgroundWorkQueue, round
 // robin.
-func (m *Machine) stepNextKeyspace(maxRows int, offload func(*BackgroundScan)) error {
+func (m *Machine) runNextKeyspaceBackgroundStep(maxRows int, offload func(*BackgroundScan)) error {
 	for range len(m.backgroundWorkQueue) {
 		k := m.backgroundWorkQueue[0]
 		m.backgroundWorkQueue[0] = nil // keep the queue's backing array from retaining the keyspace

@@ -38,7 +38,7 @@ var errReadBudgetExceeded = errors.New("state: this batch of Raft entries has re
 
 // responseReadTracker limits and tracks the reads that a batch of write commands needs to build its
 // responses, for example for prev_kv.
-type responseReads struct {
+type responseReadTracker struct {
 	// noClientWaiting is set if no client of this member waits for the current entry.
 	noClientWaiting bool
 	// remainingBudgetBytes is how many more bytes the batch may read for responses; see
@@ -122,12 +122,12 @@ func (g memoryReservingReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc
 // Options.ReadBudgetBytes, it postpones the read to DeferredReads.CompleteResponse. It reads nothing if no
 // client is waiting for the response.
 func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error {
-	a := &c.responseReads
+	a := &c.responseReadTracker
 	if a.noClientWaiting {
 		return nil
 	}
 	if a.remainingBudgetBytes > 0 {
-		pairs, err := txn.Range(budgetedReader{c}, r)
+		pairs, err := txn.Range(byteLimitedReader{c}, r)
 		if err == nil {
 			setResponseKVs(into, pairs)
 		}
@@ -145,10 +145,10 @@ func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error
 
 // byteLimitedReader reads keys, including uncommitted changes, and counts each read toward the batch's limit
 // on bytes read (Options.ReadBudgetBytes).
-type budgetedReader struct{ *writeTxn }
+type byteLimitedReader struct{ *writeTxn }
 
-func (c budgetedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	a := &c.responseReads
+func (c byteLimitedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+	a := &c.responseReadTracker
 	if len(end) == 0 {
 		// A single-key read is exempt from the byte limit, because its size is unknown until it has been
 		// read.

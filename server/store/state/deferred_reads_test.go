@@ -272,7 +272,7 @@ func TestReserveAcrossRetries(t *testing.T) {
 	total, reserved := 0, 0
 	reserve := ReserveBytesFunc(func(n int) error { total += n; return nil })
 	for _, try := range [][]int{{3, 4}, {5}, {6, 3, 1}} {
-		again := reserve.forAttempt(&reserved)
+		again := reserve.forReadAttempt(&reserved)
 		for _, n := range try {
 			if err := again(n); err != nil {
 				t.Fatal(err)
@@ -282,7 +282,7 @@ func TestReserveAcrossRetries(t *testing.T) {
 	if total != 10 {
 		t.Errorf("%d bytes were counted, want 10", total)
 	}
-	if ReserveBytesFunc(nil).forAttempt(&reserved) != nil {
+	if ReserveBytesFunc(nil).forReadAttempt(&reserved) != nil {
 		t.Error("a read without a limit has one now")
 	}
 }

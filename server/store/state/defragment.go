@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// maxCompactionWait is how long Defragment waits for a running compaction to remove its rows.
-const maxCompactionWait = 10 * time.Second
+// defragCompactionWaitTimeout is how long Defragment waits for a running compaction to remove its rows.
+const defragCompactionWaitTimeout = 10 * time.Second
 
 // Defragment reclaims free space in the engine. Concurrent calls are serialized. It first waits for pending
 // compactions to remove their rows, because a client that compacts and then defragments expects that space to
@@ -14,8 +14,8 @@ const maxCompactionWait = 10 * time.Second
 func (m *Machine) Defragment() error {
 	m.defragmentMu.Lock()
 	defer m.defragmentMu.Unlock()
-	if compacted := m.compactionSignal.doneChan(); compacted != nil {
-		timeout := time.NewTimer(maxCompactionWait)
+	if compacted := m.compactionDoneSignal.doneChan(); compacted != nil {
+		timeout := time.NewTimer(defragCompactionWaitTimeout)
 		defer timeout.Stop()
 		select {
 		case <-compacted:
@@ -25,8 +25,8 @@ func (m *Machine) Defragment() error {
 	return m.engine.Defragment(m.totalRowBytes())
 }
 
-// compactionSignal lets other goroutines wait until compactions have removed their rows.
-type compactionSignal struct {
+// compactionDoneSignal lets other goroutines wait until compactions have removed their rows.
+type compactionDoneSignal struct {
 	// compactionPending is set while a compaction still has rows to remove. Only the apply goroutine may
 	// access it.
 	compactionPending bool
@@ -39,7 +39,7 @@ type compactionSignal struct {
 
 // setPending records whether a compaction still has rows to remove. It is called after every Apply and
 // BackgroundStep, so it takes the lock only when the value changes.
-func (s *compactionSignal) setPending(pending bool) {
+func (s *compactionDoneSignal) setPending(pending bool) {
 	if pending == s.compactionPending {
 		return
 	}
@@ -54,7 +54,7 @@ func (s *compactionSignal) setPending(pending bool) {
 	}
 }
 
-func (s *compactionSignal) doneChan() <-chan struct{} {
+func (s *compactionDoneSignal) doneChan() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.doneCh

@@ -32,7 +32,7 @@ func TestDefragmentAwaitsTheCompaction(t *testing.T) {
 		}
 		m.do(KindPut, &pb.PutRequest{Key: []byte("k")})
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
-		if err := m.Defragment(); err != nil { // Defragment stops waiting after maxCompactionWait
+		if err := m.Defragment(); err != nil { // Defragment stops waiting after defragCompactionWaitTimeout
 			t.Fatal(err)
 		}
 	})

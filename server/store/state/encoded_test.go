@@ -34,7 +34,7 @@ func TestRangeEncoded(t *testing.T) {
 		for _, rev := range []int64{0, old} {
 			for _, limit := range []int64{0, 1, 200, keys, math.MaxInt64} {
 				r.Revision, r.Limit = rev, limit
-				want, err := m.RangeWithReserve(r, nil)
+				want, err := m.RangeWithMemoryLimit(r, nil)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -43,10 +43,10 @@ var (
 	// ErrKeyspaceExists means that the keyspace name is taken, or that an import targets a keyspace whose
 	// import has already finished.
 	ErrKeyspaceExists = errors.New("keyspace already exists")
-	// ErrNameOfDeletedKeyspace means that the requested name belonged to a deleted keyspace. Clients may
+	// ErrNameUsedByDeletedKeyspace means that the requested name belonged to a deleted keyspace. Clients may
 	// remember the old keyspace's revisions, so the new one must start at a higher revision. To do that,
 	// create the keyspace with an import that ends with Keyspace.RevisionBumpChunk.
-	ErrNameOfDeletedKeyspace = errors.New("state: the name belonged to a deleted keyspace")
+	ErrNameUsedByDeletedKeyspace = errors.New("state: the name belonged to a deleted keyspace")
 	// ErrInvalidKeyspaceName is wrapped by the error of CheckKeyspaceName.
 	ErrInvalidKeyspaceName = errors.New("invalid keyspace name")
 	// ErrTooManyKeyspaces means that all keyspace IDs have been allocated.

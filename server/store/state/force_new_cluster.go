@@ -59,10 +59,10 @@ func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 			}
 		}
 	}
-	if err := m.applyWithoutRaft(m.finishMissedImportCommands(others)); err != nil {
+	if err := m.applyWithoutRaft(m.commandsForMissedImports(others)); err != nil {
 		return fmt.Errorf("mark finished keyspace imports as complete in the keyspace catalog: %w", err)
 	}
-	if err := m.applyWithoutRaft(m.missedDeletionCommands(others)); err != nil {
+	if err := m.applyWithoutRaft(m.commandsForMissedDeletions(others)); err != nil {
 		return fmt.Errorf("remove deleted keyspaces from the keyspace catalog: %w", err)
 	}
 	softDeletes, err := m.softDeleteMissingKeyspaces(others, now)
@@ -128,7 +128,7 @@ func (m *Machine) applyWithoutRaft(commands []Command) error {
 // catalog, if they have already finished in the Raft group that stores the keyspace. Without these commands,
 // the operation would be aborted and the new keyspace deleted, although it may be the only remaining copy of
 // the data.
-func (m *Machine) finishMissedImportCommands(others []*Machine) (commands []Command) {
+func (m *Machine) commandsForMissedImports(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
 		i, targetGroup := k.Info(), m.machineHostingKeyspace(k, others)
 		if targetGroup == nil || targetGroup.KeyspaceByID(k.id) == nil || targetGroup.KeyspaceByID(k.id).Info().Importing {
@@ -139,7 +139,7 @@ func (m *Machine) finishMissedImportCommands(others []*Machine) (commands []Comm
 			commands = append(commands, NewFinishImportCommand(k.id))
 		case source != nil && source != k: // k is the target of a move or a restore
 			sourceGroup := m.machineHostingKeyspace(source, others)
-			if sourceGroup == nil || sourceGroup == m && targetGroup == m || sourceGroup.isMoveSourceResumed(source.id, targetGroup.KeyspaceByID(k.id)) {
+			if sourceGroup == nil || sourceGroup == m && targetGroup == m || sourceGroup.wasMoveAborted(source.id, targetGroup.KeyspaceByID(k.id)) {
 				continue
 			}
 			_, sourceTerm := sourceGroup.AppliedIndexAndTerm()
@@ -166,7 +166,7 @@ func (m *Machine) machineHostingKeyspace(k *Keyspace, others []*Machine) *Machin
 
 // wasMoveAborted reports whether the move or restore of keyspace id into target was aborted after the data
 // had been copied. That is the case if the source keyspace has since accepted writes or been soft-deleted.
-func (m *Machine) isMoveSourceResumed(id KeyspaceID, target *Keyspace) bool {
+func (m *Machine) wasMoveAborted(id KeyspaceID, target *Keyspace) bool {
 	source := m.KeyspaceByID(id)
 	switch {
 	case source == nil:
@@ -193,7 +193,7 @@ func (m *Machine) isMoveSourceResumed(id KeyspaceID, target *Keyspace) bool {
 // The data counts as deleted if the group is still purging it, or if the group lacks the keyspace and has
 // seen a newer catalog than m's. The second case also matches a keyspace that was never created in its group,
 // which has no data to lose.
-func (m *Machine) missedDeletionCommands(others []*Machine) (commands []Command) {
+func (m *Machine) commandsForMissedDeletions(others []*Machine) (commands []Command) {
 	at, _ := m.AppliedIndexAndTerm()
 	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeletedKeyspaces()) {
 		o := m.machineHostingKeyspace(k, others)

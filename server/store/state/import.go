@@ -140,11 +140,11 @@ func (a *applier) finishImport(k *Keyspace, d *decoder) error {
 	}
 	kv, err := imp.Finish()
 	if err != nil {
-		return asMalformedImport(err)
+		return corruptionToMalformedCommand(err)
 	}
 	opened, err := a.machine.openKeyspaceWithStore(k.id, kv, imp.leaseImporter.BuildRegistry())
 	if err != nil {
-		return asMalformedImport(err)
+		return corruptionToMalformedCommand(err)
 	}
 	i := *k.Info()
 	i.Importing = false
@@ -157,10 +157,10 @@ func (a *applier) finishImport(k *Keyspace, d *decoder) error {
 	return nil
 }
 
-// asMalformedImport converts a corruption error in imported data into ErrMalformedCommand, which fails only
+// corruptionToMalformedCommand converts a corruption error in imported data into ErrMalformedCommand, which fails only
 // the command instead of stopping the member. That is safe because all members imported the same rows and
 // fail in the same way. Other errors are returned unchanged.
-func asMalformedImport(err error) error {
+func corruptionToMalformedCommand(err error) error {
 	if errors.Is(err, engine.ErrCorrupt) {
 		return fmt.Errorf("%w: cannot open the keyspace from the imported data: %v", ErrMalformedCommand, err)
 	}

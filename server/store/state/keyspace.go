@@ -151,9 +151,9 @@ func (k *Keyspace) ID() KeyspaceID { return k.id }
 // IsDeleted reports whether the keyspace was deleted or soft-deleted, in which case its rows may be missing.
 func (k *Keyspace) IsDeleted() bool { return k.isDeleted.Load() }
 
-// NewDeletedStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
+// NewDeletedKeyspaceStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
 // It has the same users, but no keys or leases.
-func (k *Keyspace) NewDeletedStub() *Keyspace {
+func (k *Keyspace) NewDeletedKeyspaceStub() *Keyspace {
 	r := &Keyspace{groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, kv: k.kv.EmptyCopy(), leases: lease.NewEmptyRegistry(k.keyPrefix), tokens: k.tokens}
 	r.authAndAlarms.Store(k.authAndAlarms.Load())
 	r.catalogEntry.Store(k.Info())

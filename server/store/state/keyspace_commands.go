@@ -107,8 +107,8 @@ func (a *applier) createKeyspace(d *decoder) error {
 	if a.findKeyspaceByName(i.Name) != nil {
 		return ErrKeyspaceExists
 	}
-	if a.machine.LastRevOfDeletedName(i.Name) != 0 && !i.Importing {
-		return ErrNameOfDeletedKeyspace
+	if a.machine.LastRevOfDeletedKeyspace(i.Name) != 0 && !i.Importing {
+		return ErrNameUsedByDeletedKeyspace
 	}
 	i.ReplacesID, i.OriginalID, i.RaftTermOffset, i.FrozenForTargetID, i.DeletedAtUnixMillis = 0, 0, 0, 0, 0
 	return a.addKeyspace(i)

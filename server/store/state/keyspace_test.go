@@ -296,14 +296,14 @@ func TestCommandsOfManyKeyspaces(t *testing.T) {
 	}
 	a := m.beginBatch(m.published.Load(), nil)
 	for _, id := range ids {
-		a.forKeyspace(id)
+		a.applierForKeyspace(id)
 	}
 	find := func(id KeyspaceID) time.Duration {
 		shortest := time.Hour // take the minimum, because the CPU is shared
 		for range 20 {
 			began := time.Now()
 			for range calls {
-				if a.forKeyspace(id).keyspace.id != id {
+				if a.applierForKeyspace(id).keyspace.id != id {
 					t.Fatal("it is another one's")
 				}
 			}

@@ -25,12 +25,12 @@ func (a *applier) beginWriteTxn() *writeTxn {
 	return &a.reusedWriteTxn
 }
 
-// end finishes the command and queues its watch events, which Apply returns once the batch is written
+// finish finishes the command and queues its watch events, which Apply returns once the batch is written
 // (invariant 5 in ARCHITECTURE.md).
-func (c *writeTxn) end() {
+func (c *writeTxn) finish() {
 	rev, evs, prevs := c.kvWriter.EndCommand()
 	c.currentRev = rev
-	if u := c.responseReads.deferredReads; u != nil {
+	if u := c.responseReadTracker.deferredReads; u != nil {
 		u.commandCreatedRevision = c.hasChanges
 	}
 	if c.hasChanges {
@@ -59,7 +59,7 @@ func (a *applier) newResponseHeader() *pb.ResponseHeader {
 func (a *applier) applyPut(body []byte) (proto.Message, error) {
 	r := &a.reusedPutRequest
 	if err := fastpb.DecodePut(body, r); err != nil {
-		return nil, wrapMalformed(r, err)
+		return nil, newMalformedCommandError(r, err)
 	}
 	if err := a.checkAlarms(true); err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (a *applier) applyPut(body []byte) (proto.Message, error) {
 		return nil, err
 	}
 	c := a.beginWriteTxn()
-	defer c.end()
+	defer c.finish()
 	if err := c.checkPut(r); err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (c *writeTxn) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 		}
 	}
 	if r.Lease != 0 {
-		c.updateLeasePermissions(lease.ID(r.Lease), r.Key)
+		c.updateLeasePermissionCache(lease.ID(r.Lease), r.Key)
 	}
 	before := c.kvWriter.Put(r.Key, value, leaseID)
 	c.hasChanges = true
@@ -182,7 +182,7 @@ func (a *applier) applyDeleteRange(body []byte) (proto.Message, error) {
 		return nil, err
 	}
 	c := a.beginWriteTxn()
-	defer c.end()
+	defer c.finish()
 	return c.deleteRange(r)
 }
 
@@ -221,8 +221,8 @@ func (a *applier) applyCompact(body []byte) (proto.Message, error) {
 	return &pb.CompactionResponse{Header: a.newResponseHeader()}, nil
 }
 
-// putResponseSlot lets a put response and its header share one allocation.
-type putResponseSlot struct {
+// putResponseWithHeader lets a put response and its header share one allocation.
+type putResponseWithHeader struct {
 	resp   pb.PutResponse
 	header pb.ResponseHeader
 }
@@ -232,11 +232,11 @@ type putResponseSlot struct {
 const putResponsesPerAlloc = 32
 
 func (a *applier) newPutResponse() *pb.PutResponse {
-	if len(a.spareResponseSlots) == 0 {
-		a.spareResponseSlots = make([]putResponseSlot, putResponsesPerAlloc)
+	if len(a.preallocatedPutResponses) == 0 {
+		a.preallocatedPutResponses = make([]putResponseWithHeader, putResponsesPerAlloc)
 	}
-	slot := &a.spareResponseSlots[0]
-	a.spareResponseSlots = a.spareResponseSlots[1:]
+	slot := &a.preallocatedPutResponses[0]
+	a.preallocatedPutResponses = a.preallocatedPutResponses[1:]
 	slot.resp.Header = &slot.header
 	return &slot.resp
 }

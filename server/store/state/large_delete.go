@@ -19,9 +19,9 @@ const (
 	PendingDeleteRetryInterval = 10 * time.Millisecond
 )
 
-// RetryWhileDeleting calls read repeatedly while it fails with mvcc.ErrDeletePending, that is, until a large
+// RetryWhileDeletePending calls read repeatedly while it fails with mvcc.ErrDeletePending, that is, until a large
 // delete has written its tombstones. The apply goroutine must keep calling BackgroundStep in the meantime.
-func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) error {
+func (k *Keyspace) RetryWhileDeletePending(ctx context.Context, read func() error) error {
 	for {
 		if err := read(); !errors.Is(err, mvcc.ErrDeletePending) {
 			return err

@@ -121,7 +121,7 @@ func TestRetryWhileDeleting(t *testing.T) {
 		m := withLeasedKeys(t, MaxSupportedFeatureLevel, 3)
 		m.do(KindDeleteRange, deleteZ)
 		tries := 0
-		err := m.RetryWhileDeleting(c.ctx, func() error {
+		err := m.RetryWhileDeletePending(c.ctx, func() error {
 			_, _, _, err := m.KV().HashKV(0)
 			if tries++; tries == 1 {
 				_, hashErr := m.Hash()

@@ -127,8 +127,8 @@ func (a *applier) findUnwritableLeaseKey(id lease.ID) (key []byte, found bool) {
 	return a.kvWriter.FindKeyWithLease(denied, int64(id))
 }
 
-// updateLeasePermissions updates the cached permission checks of a lease for a newly attached key.
-func (a *applier) updateLeasePermissions(id lease.ID, key []byte) {
+// updateLeasePermissionCache updates the cached permission checks of a lease for a newly attached key.
+func (a *applier) updateLeasePermissionCache(id lease.ID, key []byte) {
 	callers := a.keyspace.permissionChecksByLease[id]
 	for i := range callers {
 		if c := &callers[i]; c.unwritableKey == "" && a.authState.CheckWrite(c.Identity, key, nil) != nil {
@@ -170,6 +170,6 @@ func (a *applier) revokeLease(id lease.ID) error {
 	}
 	c := a.beginWriteTxn()
 	c.hasChanges = c.kvWriter.DeleteLeaseKeys(int64(id), revoked, a.keyspace.FeatureLevel() >= FeatureLevelLargeLeaseRevokes) > 0
-	c.end()
+	c.finish()
 	return nil
 }

@@ -57,8 +57,8 @@ type Machine struct {
 	opts Options
 
 	// defragmentMu serializes calls of Defragment.
-	defragmentMu     sync.Mutex
-	compactionSignal compactionSignal
+	defragmentMu         sync.Mutex
+	compactionDoneSignal compactionDoneSignal
 	// catalog lists the non-default keyspaces for goroutines that read concurrently with Apply.
 	catalog           keyspaceCatalog
 	minPlacementIndex atomic.Uint64

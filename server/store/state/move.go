@@ -232,7 +232,7 @@ func (k *Keyspace) PauseCompaction() (release func()) {
 // and returns the latest revision. Repeated calls copy all rows of a keyspace that is in use, provided that
 // PauseCompaction was called first. The rows are valid only during the call to put.
 //
-// If the error is mvcc.ErrDeletePending, put was not called; see RetryWhileDeleting.
+// If the error is mvcc.ErrDeletePending, put was not called; see RetryWhileDeletePending.
 func (k *Keyspace) CopyRevisions(after int64, chunkBytes int, put func(ImportChunk) error) (last int64, err error) {
 	last = k.kv.Rev()
 	view, err := k.engine.Snapshot()

@@ -12,15 +12,15 @@ import (
 // Range serves a range request from the applied state, with all of etcd's options. It returns
 // mvcc.ErrCompacted, mvcc.ErrFutureRev or an engine error on failure.
 func (k *Keyspace) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return k.RangeWithReserve(r, nil)
+	return k.RangeWithMemoryLimit(r, nil)
 }
 
 // ReserveBytesFunc is called during a read with the number of bytes added to the response. Returning an error
 // aborts the read.
 type ReserveBytesFunc func(sizeBytes int) error
 
-// RangeWithReserve is like Range, but lets reserve limit the size of the response.
-func (k *Keyspace) RangeWithReserve(r *pb.RangeRequest, reserve ReserveBytesFunc) (*pb.RangeResponse, error) {
+// RangeWithMemoryLimit is like Range, but lets reserve limit the size of the response.
+func (k *Keyspace) RangeWithMemoryLimit(r *pb.RangeRequest, reserve ReserveBytesFunc) (*pb.RangeResponse, error) {
 	return txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve}, r)
 }
 
@@ -35,7 +35,7 @@ type RangeResponseBuffer struct {
 	encodedKV []byte
 }
 
-// RangeEncoded is like RangeWithReserve for a response that will only be sent, not inspected. If the request
+// RangeEncoded is like RangeWithMemoryLimit for a response that will only be sent, not inspected. If the request
 // needs no sorting or filtering, the stored protobuf bytes of the key-value pairs are put into the message's
 // unknown fields instead of Kvs. That avoids decoding and re-encoding them, and is identical on the wire. A
 // large response continues in the buffers returned as more, which the caller must send after the message.
@@ -64,7 +64,7 @@ func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m 
 // rangeResponseKVsTag is the tag of RangeResponse.kvs: number << 3 | wire type.
 const rangeResponseKVsTag = 2<<3 | 2
 
-// RangeWithoutCount is like RangeWithReserve, but leaves Count undefined. That lets a read at an old revision stop
+// RangeWithoutCount is like RangeWithMemoryLimit, but leaves Count undefined. That lets a read at an old revision stop
 // at its limit.
 func (k *Keyspace) RangeWithoutCount(r *pb.RangeRequest, reserve ReserveBytesFunc) (*pb.RangeResponse, error) {
 	return txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve, skipCount: true}, r)
@@ -89,17 +89,17 @@ var errNotReadOnly = errors.New("state: transaction is not read-only")
 // ReadTxn serves a read-only transaction, with all its reads at the same revision. It returns the same errors
 // as Range.
 func (k *Keyspace) ReadTxn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
-	return k.ReadTxnWithReserve(t, nil)
+	return k.ReadTxnWithMemoryLimit(t, nil)
 }
 
-// ReadTxnWithReserve is like ReadTxn, but lets reserve limit the size of the response.
-func (k *Keyspace) ReadTxnWithReserve(t *pb.TxnRequest, reserve ReserveBytesFunc) (*pb.TxnResponse, error) {
+// ReadTxnWithMemoryLimit is like ReadTxn, but lets reserve limit the size of the response.
+func (k *Keyspace) ReadTxnWithMemoryLimit(t *pb.TxnRequest, reserve ReserveBytesFunc) (*pb.TxnResponse, error) {
 	if !txn.IsReadOnly(t) {
 		return nil, errNotReadOnly
 	}
 	reserved := 0
 	for {
-		view := fixedRevisionReader{kv: k.kv, rev: k.kv.Rev(), reserveBytes: reserve.forAttempt(&reserved)}
+		view := fixedRevisionReader{kv: k.kv, rev: k.kv.Rev(), reserveBytes: reserve.forReadAttempt(&reserved)}
 		resp, err := readTxn(view, t, k.kv.CompactRev())
 		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.kv.CompactRev() {
 			continue // a concurrent compaction removed the chosen revision, so retry at a newer one
@@ -111,7 +111,7 @@ func (k *Keyspace) ReadTxnWithReserve(t *pb.TxnRequest, reserve ReserveBytesFunc
 // forReadAttempt wraps g for one attempt of a read that may be retried, so that retries do not reserve the
 // same memory again. *reserved is the number of bytes that earlier attempts have reserved; only bytes beyond
 // that are passed to g.
-func (g ReserveBytesFunc) forAttempt(reserved *int) ReserveBytesFunc {
+func (g ReserveBytesFunc) forReadAttempt(reserved *int) ReserveBytesFunc {
 	if g == nil {
 		return nil
 	}

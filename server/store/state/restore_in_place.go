@@ -110,9 +110,9 @@ func (n deletedKeyspacesByName) oldest() (oldest deletedKeyspaceRecord) {
 // such a revision.
 func (m *Machine) PreRestoreMaxRev() int64 { return m.preRestoreMaxRev }
 
-// LastRevOfDeletedName returns the latest revision of the last keyspace that was deleted under name, or 0 if there was
+// LastRevOfDeletedKeyspace returns the latest revision of the last keyspace that was deleted under name, or 0 if there was
 // none or its record was evicted.
-func (m *Machine) LastRevOfDeletedName(name string) int64 {
+func (m *Machine) LastRevOfDeletedKeyspace(name string) int64 {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
 	return m.catalog.deletedByName[name].lastRev
@@ -138,12 +138,12 @@ func (a *applier) deleteKeyspaceAtRev(k *Keyspace, d *decoder) error {
 	if err := a.deleteKeyspace(k, d); err != nil {
 		return err
 	}
-	a.recordDeletedName(k, rev)
+	a.recordDeletedKeyspace(k, rev)
 	return nil
 }
 
-// recordDeletedName records the name and latest revision of a keyspace that is being deleted.
-func (a *applier) recordDeletedName(k *Keyspace, rev int64) {
+// recordDeletedKeyspace records the name and latest revision of a keyspace that is being deleted.
+func (a *applier) recordDeletedKeyspace(k *Keyspace, rev int64) {
 	f := deletedKeyspaceRecord{id: k.id, name: k.Info().Name, lastRev: rev, deletionRaftIndex: a.entryIndex}
 	c := &a.machine.catalog
 	c.mu.Lock()

@@ -86,13 +86,13 @@ func TestFormerRevisions(t *testing.T) {
 			m.bootstrap()
 			discard := func(name string, rev int64) {
 				t.Helper()
-				m.must(NewCreateKeyspaceCommand(name, KeyspaceSettings{}, m.LastRevOfDeletedName(name) != 0))
+				m.must(NewCreateKeyspaceCommand(name, KeyspaceSettings{}, m.LastRevOfDeletedKeyspace(name) != 0))
 				m.must(NewDeleteKeyspaceAtRevCommand(m.KeyspaceByName(name).ID(), rev))
 			}
 			m.must(NewCreateKeyspaceCommand("lasting", KeyspaceSettings{}, false))
 			discard("one", 7)
 			discard("two", 8)
-			if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrNameOfDeletedKeyspace) {
+			if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrNameUsedByDeletedKeyspace) {
 				t.Errorf("a keyspace that begins at revision 1 gets the name of a deleted one: %v", r.Err)
 			}
 			discard("one", 5)
@@ -104,7 +104,7 @@ func TestFormerRevisions(t *testing.T) {
 			}
 			m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 			for name, want := range map[string]int64{"one": 5, "two": 8, "three": 0} {
-				if got := m.LastRevOfDeletedName(name); got != want {
+				if got := m.LastRevOfDeletedKeyspace(name); got != want {
 					t.Errorf("%s was at revision %d, want %d", name, got, want)
 				}
 			}
@@ -113,7 +113,7 @@ func TestFormerRevisions(t *testing.T) {
 			}
 			// This keyspace has the lowest ID.
 			m.must(NewDeleteKeyspaceAtRevCommand(m.KeyspaceByName("lasting").ID(), 9))
-			if m.LastRevOfDeletedName("two") != 0 || m.LastRevOfDeletedName("one") != 5 || m.LastRevOfDeletedName("lasting") != 9 {
+			if m.LastRevOfDeletedKeyspace("two") != 0 || m.LastRevOfDeletedKeyspace("one") != 5 || m.LastRevOfDeletedKeyspace("lasting") != 9 {
 				t.Error("beyond the limit, another name was forgotten than the one deleted first")
 			}
 		})

@@ -78,7 +78,7 @@ func ReadAppliedIndex(r engine.Reader, g GroupID) (index uint64, err error) {
 
 // Hash returns a CRC-32C of all rows of the keyspace. Like etcd, it omits the applied index, because restarts
 // and elections advance that without changing any data. Members that have applied the same commands and
-// finished compacting have the same hash. The error may be mvcc.ErrDeletePending; see RetryWhileDeleting.
+// finished compacting have the same hash. The error may be mvcc.ErrDeletePending; see RetryWhileDeletePending.
 func (k *Keyspace) Hash() (hash uint32, err error) {
 	return k.HashInSteps(func() error { return nil })
 }

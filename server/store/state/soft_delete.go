@@ -127,7 +127,7 @@ func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 	if k.Info().ReplacesID != 0 { // the keyspace is the obsolete source of a completed move or restore
 		return ErrKeyspaceNotFound
 	}
-	a.recordDeletedName(k, rev)
+	a.recordDeletedKeyspace(k, rev)
 	if k.Info().Importing { // no client has used the keyspace yet, so it can be deleted permanently
 		a.dropKeyspace(k)
 		return nil
@@ -193,14 +193,14 @@ func (a *applier) undeleteKeyspace(d *decoder) error {
 		return ErrKeyspaceExists
 	case last.id != 0 && last.id != id:
 		// Another keyspace was the last to use this name, so clients may have seen higher revisions under it.
-		return ErrNameOfDeletedKeyspace
+		return ErrNameUsedByDeletedKeyspace
 	}
 	oldName := k.Info().Name
 	if err := a.markKeyspaceUndeleted(k, name); err != nil {
 		return err
 	}
 	if oldName != name {
-		a.detachDeletedName(oldName, id)
+		a.preserveOldNameRecord(oldName, id)
 	}
 	return nil
 }
@@ -209,7 +209,7 @@ func (a *applier) undeleteKeyspace(d *decoder) error {
 // under a new name. A future keyspace with the old name needs the record in order to start at a higher
 // revision. Records are keyed by keyspace ID, so this one is moved to an unused ID, where deleting the
 // keyspace again cannot overwrite it.
-func (a *applier) detachDeletedName(name string, id KeyspaceID) {
+func (a *applier) preserveOldNameRecord(name string, id KeyspaceID) {
 	c := &a.machine.catalog
 	c.mu.Lock()
 	defer c.mu.Unlock()

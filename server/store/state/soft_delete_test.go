@@ -145,7 +145,7 @@ func TestUndeleteRejectsReusedName(t *testing.T) {
 	second := m.KeyspaceByName("one").ID()
 	m.must(NewFinishImportCommand(second))
 	m.must(NewSoftDeleteKeyspaceCommand(second, 9, deletedAt))
-	m.wantError(NewUndeleteKeyspaceCommand(first, "one"), ErrNameOfDeletedKeyspace)
+	m.wantError(NewUndeleteKeyspaceCommand(first, "one"), ErrNameUsedByDeletedKeyspace)
 	m.must(NewUndeleteKeyspaceCommand(second, "one"))
 	m.must(NewUndeleteKeyspaceCommand(first, "another"))
 	m.must(NewSoftDeleteKeyspaceCommand(first, 6, deletedAt))
@@ -154,7 +154,7 @@ func TestUndeleteRejectsReusedName(t *testing.T) {
 	check := func() {
 		t.Helper()
 		for name, want := range map[string]int64{"one": 9, "another": 6, "third": 7} {
-			if got := m.LastRevOfDeletedName(name); got != want {
+			if got := m.LastRevOfDeletedKeyspace(name); got != want {
 				t.Errorf("%s was at revision %d, want %d", name, got, want)
 			}
 		}

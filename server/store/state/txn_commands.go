@@ -19,7 +19,7 @@ import (
 func (a *applier) applyTxn(body []byte) (proto.Message, error) {
 	r, err := fastpb.DecodeTxn(body)
 	if err != nil {
-		return nil, wrapMalformed(r, err)
+		return nil, newMalformedCommandError(r, err)
 	}
 	if err := a.checkAlarms(txn.HasPut(r)); err != nil {
 		return nil, err
@@ -28,7 +28,7 @@ func (a *applier) applyTxn(body []byte) (proto.Message, error) {
 		return nil, err
 	}
 	c := a.beginWriteTxn()
-	defer c.end()
+	defer c.finish()
 	b, err := txn.ChooseBranch(c.kvWriter, r)
 	if err != nil {
 		return nil, err

@@ -55,7 +55,7 @@ func cloneKVs(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 // ReturnsKVsAsStored reports whether the response to r holds the key-value pairs exactly as they are stored:
 // complete, unfiltered and in ascending key order.
 func ReturnsKVsAsStored(r *pb.RangeRequest) bool {
-	return !r.CountOnly && !r.KeysOnly && !hasRevisionFilter(r) && r.SortTarget == pb.RangeRequest_KEY && isDefaultOrder(r.SortTarget, r.SortOrder)
+	return !r.CountOnly && !r.KeysOnly && !hasRevisionFilter(r) && r.SortTarget == pb.RangeRequest_KEY && canLimitInKeyOrder(r.SortTarget, r.SortOrder)
 }
 
 // ReadsKeysOnly reports whether a request can be served without reading values. Sorting by value needs them
@@ -79,7 +79,7 @@ func SortAndStripValues(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.Ke
 // filtered afterwards.
 func ReadLimit(r *pb.RangeRequest) int64 {
 	switch {
-	case r.Limit <= 0 || !isDefaultOrder(r.SortTarget, r.SortOrder) || hasRevisionFilter(r):
+	case r.Limit <= 0 || !canLimitInKeyOrder(r.SortTarget, r.SortOrder) || hasRevisionFilter(r):
 		return 0
 	case r.Limit == math.MaxInt64:
 		return r.Limit
@@ -90,7 +90,7 @@ func ReadLimit(r *pb.RangeRequest) int64 {
 // canLimitInKeyOrder reports whether a range request's limit can be applied while reading in key order. That
 // is true for ascending key order, and for any sort target if no sort order is given. In the second case, as
 // in etcd, the first keys are selected and only those are sorted by the target.
-func isDefaultOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
+func canLimitInKeyOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
 	return o == pb.RangeRequest_NONE || (t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND)
 }
 
@@ -125,7 +125,7 @@ func sortKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	if r.SortTarget != pb.RangeRequest_KEY && order == pb.RangeRequest_NONE {
 		order = pb.RangeRequest_ASCEND
 	}
-	if isDefaultOrder(r.SortTarget, order) {
+	if canLimitInKeyOrder(r.SortTarget, order) {
 		return kvs
 	}
 	sorter := &keyValueSorter{kvs: append([]*mvccpb.KeyValue(nil), kvs...), compare: comparatorForTarget(r.SortTarget)}

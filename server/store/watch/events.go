@@ -104,16 +104,16 @@ func newEventBatch(revs []state.RevisionEvents) *eventBatch {
 	return r
 }
 
-// offerToWatcher queues the batch's matching events for watcher w of group g: in the stream's send queue if w
+// tryDeliverToWatcher queues the batch's matching events for watcher w of group g: in the stream's send queue if w
 // is synced, and otherwise in its liveEventBuffer. It returns false if there is no space for them.
-func (r *eventBatch) offerToWatcher(g *watcherGroup, w *watcher) bool {
-	evs := g.sharedEventsByVariant[w.optionVariant()]
+func (r *eventBatch) tryDeliverToWatcher(g *watcherGroup, w *watcher) bool {
+	evs := g.sharedEventsByWatchOptions[w.optionsBitmask()]
 	if evs == nil {
 		evs = r.newSharedEvents(w.filterEvents(g.matchedEventIndexes.selectEvents(r.allEventsForWatcher(w))))
-		g.sharedEventsByVariant[w.optionVariant()] = evs
+		g.sharedEventsByWatchOptions[w.optionsBitmask()] = evs
 	}
 	if w.liveBuffer != nil {
-		return w.stream.hub.appendToLiveBuffer(w, evs)
+		return w.stream.hub.tryBufferLiveEvents(w, evs)
 	}
 	evs = evs.sinceRevision(w.nextRev)
 	return len(evs.List) == 0 || w.stream.tryEnqueueEvents(w, evs)

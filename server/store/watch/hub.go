@@ -62,7 +62,7 @@ const (
 	minReplayStepBytes  = 16 << 10
 	// minBatchesPerOutbox limits the size of a batch of published revisions, so that at least this many
 	// batches fit in a stream's send queue. A single revision may exceed the limit.
-	maxBatchOutboxDivisor = 8
+	minBatchesPerOutbox = 8
 )
 
 // defaultMaxHistoryReaders is half the number of CPUs. It is computed at startup, so that it is not affected
@@ -203,7 +203,7 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 		revs = revs[1:] // skip it: an installed Raft snapshot already included this revision
 	}
 	for len(revs) > 0 {
-		n := h.nextBatchRevisionCount(revs)
+		n := h.countRevisionsForNextBatch(revs)
 		h.publishBatch(revs[:n])
 		revs = revs[n:]
 	}
@@ -221,14 +221,14 @@ func (h *Hub) NeedsPrevKV() bool {
 	return h.watcherIndex.prevKVWatcherCount > 0
 }
 
-// nextBatchRevisionCount returns how many of the leading revisions to publish as one batch. It keeps a batch
+// countRevisionsForNextBatch returns how many of the leading revisions to publish as one batch. It keeps a batch
 // small enough to fill only a fraction of a stream's send queue.
-func (h *Hub) nextBatchRevisionCount(revs []state.RevisionEvents) int {
+func (h *Hub) countRevisionsForNextBatch(revs []state.RevisionEvents) int {
 	events, size := 0, 0
 	for i, r := range revs {
 		events += len(r.Events)
 		size += eventsSizeBytes(r.Events)
-		if i > 0 && (events > h.opts.MaxOutboxEvents/maxBatchOutboxDivisor || size > min(maxCoalescedResponseBytes, h.opts.MaxOutboxBytes/maxBatchOutboxDivisor)) {
+		if i > 0 && (events > h.opts.MaxOutboxEvents/minBatchesPerOutbox || size > min(maxCoalescedResponseBytes, h.opts.MaxOutboxBytes/minBatchesPerOutbox)) {
 			return i
 		}
 	}
@@ -276,11 +276,11 @@ func (h *Hub) publishBatch(revs []state.RevisionEvents) {
 	for i, g := range h.matchedWatcherGroups {
 		h.matchedWatcherGroups[i] = nil
 		for w := range g.watchers {
-			if w.prevKV && r.hasMissingPrevKVs || !r.offerToWatcher(g, w) {
+			if w.prevKV && r.hasMissingPrevKVs || !r.tryDeliverToWatcher(g, w) {
 				h.stopLiveDelivery(w, r.firstRev) // this also removes w from g.watchers
 			}
 		}
-		g.matchedEventIndexes, g.sharedEventsByVariant = eventIndexList{}, [numWatchOptionVariants]*SharedEvents{}
+		g.matchedEventIndexes, g.sharedEventsByWatchOptions = eventIndexList{}, [numWatchOptionCombinations]*SharedEvents{}
 	}
 	r.memoryRefCount.release()
 	h.matchedWatcherGroups = h.matchedWatcherGroups[:0]
@@ -308,7 +308,7 @@ func (h *Hub) stopLiveDelivery(w *watcher, rev int64) {
 	if w.state == stateSynced {
 		h.markUnsynced(w, max(w.nextRev, rev))
 	} else {
-		h.dropLiveBuffer(w)
+		h.stopBufferingLiveEvents(w)
 	}
 }
 
@@ -334,8 +334,8 @@ func (h *Hub) IsReplaySuspended() bool {
 	return h.replaySuspended
 }
 
-// isCurrentSource reports whether src is still the hub's history source and history reads are not suspended.
-func (h *Hub) isCurrentSource(src HistorySource) bool {
+// isActiveHistorySource reports whether src is still the hub's history source and history reads are not suspended.
+func (h *Hub) isActiveHistorySource(src HistorySource) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.historySource == src && !h.replaySuspended
@@ -407,5 +407,5 @@ func (h *Hub) maybeSendProgress(s *Stream, minRev int64) {
 		}
 	}
 	delete(h.progressRevByStream, s)
-	s.enqueueControlResponse(outboxItem{kind: progressItem, watchID: InvalidWatchID, rev: h.publishedRev})
+	s.enqueueControlResponse(outboxItem{kind: progressResponseItem, watchID: InvalidWatchID, rev: h.publishedRev})
 }

@@ -12,10 +12,10 @@ type watcherGroup struct {
 	// matchedEventIndexes lists the events in the batch being published that match the group's keys. Only
 	// Publish uses it, while holding Hub.mu.
 	matchedEventIndexes eventIndexList
-	// sharedEventsByVariant caches the matching events for each combination of watch options (see
-	// watcher.optionVariant), so that watchers with the same options share them. Only Publish uses it, while
+	// sharedEventsByWatchOptions caches the matching events for each combination of watch options (see
+	// watcher.optionsBitmask), so that watchers with the same options share them. Only Publish uses it, while
 	// holding Hub.mu.
-	sharedEventsByVariant [numWatchOptionVariants]*SharedEvents
+	sharedEventsByWatchOptions [numWatchOptionCombinations]*SharedEvents
 }
 
 // watcherIndex maps keys to the watchers that watch them, either as a single key or as part of a range.

@@ -12,7 +12,7 @@ import (
 //
 // The timeout does not cover reading the revision from disk, because concurrent reads would slow each other
 // down and multiply the memory use.
-const largeRevisionSlotTimeout = 10 * time.Second
+const largeRevisionLockTimeout = 10 * time.Second
 
 const (
 	// minLargeRevisionBytes is the lower bound of largeRevisionThresholdBytes. It is high enough that an
@@ -39,20 +39,20 @@ type semaphore chan struct{}
 // The lock lets only one stream at a time hold a large revision in memory. Without it, a revision that
 // deletes many keys would be loaded at once by every stream that watches those keys with prev_kv. Hubs take
 // turns acquiring the lock, so a hub with many streams does not delay the others.
-func (s *Stream) queueForLargeRevisionSlot(ctx context.Context, group []*watcher, largeRev int64) (others []*watcher) {
+func (s *Stream) queueForLargeRevisionLock(ctx context.Context, group []*watcher, largeRev int64) (others []*watcher) {
 	for _, w := range group {
 		if w.nextRev <= largeRev {
-			s.largeRevisionWaiters = append(s.largeRevisionWaiters, w)
+			s.watchersAwaitingLargeRevision = append(s.watchersAwaitingLargeRevision, w)
 		} else {
 			others = append(others, w)
 		}
 	}
-	if s.largeRevisionSlotCh != nil {
+	if s.largeRevisionLockGrantedCh != nil {
 		return others
 	}
 	granted := make(chan func())
-	s.largeRevisionSlotCh = granted
-	s.slotAcquirerWG.Go(func() { s.acquireLargeRevisionSlot(ctx, granted) })
+	s.largeRevisionLockGrantedCh = granted
+	s.largeRevisionLockWG.Go(func() { s.acquireLargeRevisionLock(ctx, granted) })
 	return others
 }
 
@@ -62,7 +62,7 @@ func (s *Stream) queueForLargeRevisionSlot(ctx context.Context, group []*watcher
 //
 // If Run does not receive the function in time, because it is blocked on a slow client, the lock is released
 // and granted is closed. Run then requests the lock again.
-func (s *Stream) acquireLargeRevisionSlot(ctx context.Context, granted chan<- func()) {
+func (s *Stream) acquireLargeRevisionLock(ctx context.Context, granted chan<- func()) {
 	release, err := s.acquireHubAndGlobalSems(ctx, s.hub.hubLargeRevisionSem, s.hub.sharedHubResources.largeRevisionSem)
 	if err != nil {
 		return
@@ -71,7 +71,7 @@ func (s *Stream) acquireLargeRevisionSlot(ctx context.Context, granted chan<- fu
 	case granted <- release:
 	case <-s.closedCh:
 		release()
-	case <-time.After(largeRevisionSlotTimeout):
+	case <-time.After(largeRevisionLockTimeout):
 		release()
 		close(granted)
 	}
@@ -80,10 +80,10 @@ func (s *Stream) acquireLargeRevisionSlot(ctx context.Context, granted chan<- fu
 // replayLargeRevision reads history for the watchers that were waiting for the lock that allows one stream at
 // a time to load a large revision. releaseLock releases that lock. It is nil if the stream lost the lock to a
 // timeout, in which case the watchers request it again.
-func (s *Stream) replayLargeRevision(ctx context.Context, releaseSlot func()) {
-	s.unsyncedWatchers = append(s.largeRevisionWaiters, s.unsyncedWatchers...)
-	s.largeRevisionWaiters, s.largeRevisionSlotCh = nil, nil
-	s.beginReplayStep(ctx, releaseSlot)
+func (s *Stream) replayLargeRevision(ctx context.Context, releaseLock func()) {
+	s.unsyncedWatchers = append(s.watchersAwaitingLargeRevision, s.unsyncedWatchers...)
+	s.watchersAwaitingLargeRevision, s.largeRevisionLockGrantedCh = nil, nil
+	s.beginReplayStep(ctx, releaseLock)
 }
 
 // acquireHubAndGlobalSems acquires the hub's semaphore and then the global one, so that a hub with many

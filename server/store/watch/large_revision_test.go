@@ -33,8 +33,8 @@ func TestLargeRevisionsAreSentOneAtATime(t *testing.T) {
 		late := connect(t, h)
 		late.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
 		late.want("0@2 created", "0@2 k=v/2")
-		if took := time.Since(begin); took != largeRevisionSlotTimeout {
-			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeRevisionSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionLockTimeout {
+			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeRevisionLockTimeout)
 		}
 		clients[3].want("0@2 k=v/2")
 		synctest.Wait()
@@ -59,8 +59,8 @@ func TestLargeSlotRotatesAmongHubs(t *testing.T) {
 		}
 		begin := time.Now()
 		last.want("0@2 k=v/2")
-		if took := time.Since(begin); took != largeRevisionSlotTimeout {
-			t.Errorf("a client of another store waited for %v, want %v", took, largeRevisionSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionLockTimeout {
+			t.Errorf("a client of another store waited for %v, want %v", took, largeRevisionLockTimeout)
 		}
 	})
 }
@@ -69,7 +69,7 @@ func TestLargeSlotRotatesAmongHubs(t *testing.T) {
 func TestLargeSlotIsHeldWhileReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
-		st.large, st.largeTime = st.write(put("k", "v")).Rev, largeRevisionSlotTimeout*3/2
+		st.large, st.largeTime = st.write(put("k", "v")).Rev, largeRevisionLockTimeout*3/2
 		h := NewHub(st, Options{})
 		begin := time.Now()
 		var clients []*client
@@ -107,8 +107,8 @@ func TestLargeThresholdShrinksWithManyStreams(t *testing.T) {
 			}
 		}
 		begin := time.Now()
-		if r := <-last.resp; r.EventCount() != 1 || time.Since(begin) != largeRevisionSlotTimeout {
-			t.Errorf("the last stream had %d events after %v, want 1 after %v", r.EventCount(), time.Since(begin), largeRevisionSlotTimeout)
+		if r := <-last.resp; r.EventCount() != 1 || time.Since(begin) != largeRevisionLockTimeout {
+			t.Errorf("the last stream had %d events after %v, want 1 after %v", r.EventCount(), time.Since(begin), largeRevisionLockTimeout)
 		}
 	})
 }
@@ -120,7 +120,7 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 		st := newStore()
 		st.large = st.write(put("k", "v")).Rev
 		st.write(put("old", "v"))
-		h := NewHub(st, Options{ProgressNotifyInterval: largeRevisionSlotTimeout / 4})
+		h := NewHub(st, Options{ProgressNotifyInterval: largeRevisionLockTimeout / 4})
 		k := CreateRequest{Key: []byte("k"), StartRevision: 2}
 		stalled := connect(t, h)
 		stalled.create(k)
@@ -148,8 +148,8 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 		}
 		c.want("3@4", "3@4") // these are progress notifications
 		c.want("0@4 k=v/2 k=1/4")
-		if took := time.Since(begin); took != largeRevisionSlotTimeout {
-			t.Errorf("the turn came after %v, want %v", took, largeRevisionSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionLockTimeout {
+			t.Errorf("the turn came after %v, want %v", took, largeRevisionLockTimeout)
 		}
 		publish(h, st.write(put("k", "2")))
 		c.want("0@5 k=2/5")
@@ -177,12 +177,12 @@ func TestStalledStreamLosesLargeSlot(t *testing.T) {
 		begin := time.Now()
 		clients[0].want("0@2 k=v/2", "1@3 new=1/3")
 		clients[2].want("1@3 new=1/3", "0@3 k=v/2")
-		if took := time.Since(begin); took != largeRevisionSlotTimeout {
-			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeRevisionSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionLockTimeout {
+			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeRevisionLockTimeout)
 		}
 		clients[1].want("1@3 new=1/3", "0@3 k=v/2")
-		if took := time.Since(begin); took != largeRevisionSlotTimeout {
-			t.Errorf("the lost turn came after %v, want %v", took, largeRevisionSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionLockTimeout {
+			t.Errorf("the lost turn came after %v, want %v", took, largeRevisionLockTimeout)
 		}
 		synctest.Wait()
 		if n := len(h.hubLargeRevisionSem) + len(h.sharedHubResources.largeRevisionSem); n != 0 {

@@ -15,15 +15,15 @@ type liveEventBuffer struct {
 	eventBatches []*SharedEvents
 }
 
-// startLiveBuffer makes Publish buffer all subsequent events of an unsynced watcher.
-func (h *Hub) startLiveBuffer(w *watcher) {
+// startBufferingLiveEvents makes Publish buffer all subsequent events of an unsynced watcher.
+func (h *Hub) startBufferingLiveEvents(w *watcher) {
 	w.liveBuffer = &liveEventBuffer{firstRev: h.publishedRev + 1}
 	h.watcherIndex.add(w)
 }
 
-// appendToLiveBuffer saves newly published events for an unsynced watcher, to be sent once it has caught up.
+// tryBufferLiveEvents saves newly published events for an unsynced watcher, to be sent once it has caught up.
 // It returns false if the buffer is full.
-func (h *Hub) appendToLiveBuffer(w *watcher, evs *SharedEvents) bool {
+func (h *Hub) tryBufferLiveEvents(w *watcher, evs *SharedEvents) bool {
 	if len(evs.List) == 0 {
 		return true
 	}
@@ -38,11 +38,11 @@ func (h *Hub) appendToLiveBuffer(w *watcher, evs *SharedEvents) bool {
 	return true
 }
 
-// dropLiveBuffer discards the live event buffer of a watcher, if it has one.
-func (h *Hub) dropLiveBuffer(w *watcher) {
+// stopBufferingLiveEvents discards the live event buffer of a watcher, if it has one.
+func (h *Hub) stopBufferingLiveEvents(w *watcher) {
 	if w.liveBuffer != nil {
 		h.watcherIndex.remove(w)
-		w.releaseLiveBuffer()
+		w.releaseBufferedEvents()
 	}
 }
 
@@ -60,7 +60,7 @@ func (h *Hub) markSynced(w *watcher) {
 		h.watcherIndex.add(w)
 		return
 	}
-	defer w.releaseLiveBuffer()
+	defer w.releaseBufferedEvents()
 	for _, evs := range w.liveBuffer.eventBatches {
 		if evs = evs.sinceRevision(w.nextRev); len(evs.List) > 0 && !w.stream.tryEnqueueEvents(w, evs) {
 			h.markUnsynced(w, evs.List[0].Kv.ModRevision)
@@ -69,7 +69,7 @@ func (h *Hub) markSynced(w *watcher) {
 	}
 }
 
-func (w *watcher) releaseLiveBuffer() {
+func (w *watcher) releaseBufferedEvents() {
 	for _, evs := range w.liveBuffer.eventBatches {
 		w.stream.liveBufferEventCount -= len(evs.List)
 		w.stream.liveBufferBytes -= evs.memoryUsageBytes

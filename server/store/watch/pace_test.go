@@ -13,7 +13,7 @@ import (
 // One stream has a watcher that is far behind and a synced watcher. Each response takes a millisecond to
 // send.
 func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
-	const share, behind, sending = 0.2, 3 * replayThrottleLagRevisions, time.Millisecond
+	const share, behind, sending = 0.2, 3 * replayThrottleThresholdRevisions, time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		for range behind {
@@ -47,7 +47,7 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 					if wait := time.Since(published); wait > 2*sending {
 						t.Errorf("the live watcher waited %v for its event", wait)
 					}
-				case behind-r.Revision > replayThrottleLagRevisions:
+				case behind-r.Revision > replayThrottleThresholdRevisions:
 					farSteps++
 					far = time.Since(begin)
 				default:
@@ -76,7 +76,7 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 // Writers are faster than a throttled replay, but slower than an unthrottled one. The watcher catches up
 // before they have written as many revisions as it was behind.
 func TestReplayGainsOnWriters(t *testing.T) {
-	const behind, sending, writesPerSending = 2 * replayThrottleLagRevisions, time.Millisecond, 200
+	const behind, sending, writesPerSending = 2 * replayThrottleThresholdRevisions, time.Millisecond, 200
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		for range behind {

@@ -13,21 +13,21 @@ import (
 )
 
 const (
-	// maxReplayGroupRevisionSpan is how many revisions apart two unsynced watchers may be and still share one
+	// maxRevisionGapForSharedReplay is how many revisions apart two unsynced watchers may be and still share one
 	// read of the history.
-	maxReplayGroupRevisionSpan = 1024
-	// replayThrottleLagRevisions is how many revisions an unsynced watcher must be behind before its history
+	maxRevisionGapForSharedReplay = 1024
+	// replayThrottleThresholdRevisions is how many revisions an unsynced watcher must be behind before its history
 	// reads are throttled to leave CPU for client requests. Watchers that are less far behind catch up at
 	// full speed.
-	replayThrottleLagRevisions = 10_000
+	replayThrottleThresholdRevisions = 10_000
 	// minReplayRateToWriteRateRatio is how many times faster than the write rate an unsynced watcher must be
 	// reading revisions before its reads may be throttled. This guarantees that a throttled watcher still
 	// catches up.
-	minReplayToWriteRatio = 2
+	minReplayRateToWriteRateRatio = 2
 	// maxPendingDeleteRetriesPerInterval limits how often unsynced watchers, in total, retry a history read
 	// that is blocked by an unfinished large range delete. The interval is state.PendingDeleteRetryInterval.
 	// If more watchers are waiting, each one retries less often.
-	maxDeletePollersPerInterval = 100
+	maxPendingDeleteRetriesPerInterval = 100
 )
 
 // replayStep is one read of history for a group of unsynced watchers. The read runs on its own goroutine, so
@@ -41,7 +41,7 @@ type replayStep struct {
 	unsyncedWatcherCount int
 	// releaseLargeRevisionLock releases the lock that allows one stream at a time to load a large revision.
 	// It is nil if this history read does not hold the lock.
-	releaseLargeRevisionSlot func()
+	releaseLargeRevisionLock func()
 	doneCh                   chan struct{}
 
 	// nextRev and err are the results of HistorySource.History. The events that it read are stored in each
@@ -57,15 +57,15 @@ type replayStep struct {
 // beginReplayStep starts a background read of history for some of the stream's unsynced watchers, if any are
 // still behind. releaseLock is non-nil if the stream holds the lock that is required to load a large
 // revision.
-func (s *Stream) beginReplayStep(ctx context.Context, releaseSlot func()) {
+func (s *Stream) beginReplayStep(ctx context.Context, releaseLock func()) {
 	st := s.planNextReplayStep()
 	if st == nil {
-		if releaseSlot != nil {
-			releaseSlot()
+		if releaseLock != nil {
+			releaseLock()
 		}
 		return
 	}
-	st.releaseLargeRevisionSlot, st.doneCh, st.releaseEventMemory = releaseSlot, make(chan struct{}), func() {}
+	st.releaseLargeRevisionLock, st.doneCh, st.releaseEventMemory = releaseLock, make(chan struct{}), func() {}
 	s.runningReplayStep = st
 	go func() {
 		defer close(st.doneCh)
@@ -93,9 +93,9 @@ func (s *Stream) planNextReplayStep() *replayStep {
 		case w.state != stateUnsynced:
 		case h.hasCaughtUp(w):
 			h.markSynced(w)
-		case len(group) == 0 || w.isSingleKey == group[0].isSingleKey && w.nextRev >= group[0].nextRev && w.nextRev <= group[0].nextRev+maxReplayGroupRevisionSpan:
-			if w.liveBuffer == nil && h.publishedRev-w.nextRev <= replayThrottleLagRevisions {
-				h.startLiveBuffer(w)
+		case len(group) == 0 || w.isSingleKey == group[0].isSingleKey && w.nextRev >= group[0].nextRev && w.nextRev <= group[0].nextRev+maxRevisionGapForSharedReplay:
+			if w.liveBuffer == nil && h.publishedRev-w.nextRev <= replayThrottleThresholdRevisions {
+				h.startBufferingLiveEvents(w)
 			}
 			group = append(group, w)
 		default:
@@ -118,7 +118,7 @@ func (s *Stream) planNextReplayStep() *replayStep {
 // it would block the other readers for too long.
 func (s *Stream) runReplayStep(ctx context.Context, st *replayStep) {
 	h := s.hub
-	if st.releaseLargeRevisionSlot == nil {
+	if st.releaseLargeRevisionLock == nil {
 		release, err := s.acquireHubAndGlobalSems(ctx, h.hubHistoryReaderSem, h.sharedHubResources.historyReaderSem)
 		if st.err = err; err != nil {
 			return
@@ -127,19 +127,19 @@ func (s *Stream) runReplayStep(ctx context.Context, st *replayStep) {
 	}
 	share := max(h.opts.MaxTotalReplayBytes/h.replayingStreamCount.Add(1), minReplayStepBytes)
 	maxBytes, large := int(min(share, int64(h.opts.MaxReplayStepBytes))), largeRevisionThresholdBytes(share)
-	if st.releaseLargeRevisionSlot != nil {
+	if st.releaseLargeRevisionLock != nil {
 		large = mvcc.NoRevisionSizeLimit
 	}
 	begin := time.Now()
 	st.nextRev, st.err = st.readHistory(maxBytes, large)
 	st.duration = time.Since(begin)
 	st.releaseEventMemory = func() { h.replayingStreamCount.Add(-1) }
-	if st.releaseLargeRevisionSlot != nil {
-		expiry := time.AfterFunc(largeRevisionSlotTimeout, st.releaseLargeRevisionSlot)
+	if st.releaseLargeRevisionLock != nil {
+		expiry := time.AfterFunc(largeRevisionLockTimeout, st.releaseLargeRevisionLock)
 		st.releaseEventMemory = func() {
 			h.replayingStreamCount.Add(-1)
 			expiry.Stop()
-			st.releaseLargeRevisionSlot()
+			st.releaseLargeRevisionLock()
 		}
 	}
 }
@@ -173,9 +173,9 @@ func (st *replayStep) readHistory(maxBytes, largeBytes int) (int64, error) {
 	return next, err
 }
 
-// abandonReplayStep waits for the history read in progress, if there is one, and discards its events. The
+// waitAndDiscardReplayStep waits for the history read in progress, if there is one, and discards its events. The
 // stream must be closed.
-func (s *Stream) abandonReplayStep() {
+func (s *Stream) waitAndDiscardReplayStep() {
 	if s.runningReplayStep != nil {
 		<-s.runningReplayStep.doneCh
 		s.runningReplayStep.releaseEventMemory()
@@ -190,7 +190,7 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 	defer st.releaseEventMemory()
 	// If the history source was replaced or suspended during the read, the events may be incomplete and must
 	// be discarded.
-	replaced := !s.hub.isCurrentSource(st.historySource)
+	replaced := !s.hub.isActiveHistorySource(st.historySource)
 	if st.err != nil || replaced {
 		for _, w := range st.watchers {
 			w.replayedEvents = nil
@@ -202,7 +202,7 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 		for _, w := range st.watchers {
 			w.nextRev = max(w.nextRev, st.nextRev)
 		}
-		s.unsyncedWatchers = append(s.unsyncedWatchers, s.queueForLargeRevisionSlot(ctx, st.watchers, st.nextRev)...)
+		s.unsyncedWatchers = append(s.unsyncedWatchers, s.queueForLargeRevisionLock(ctx, st.watchers, st.nextRev)...)
 		return nil
 	}
 	s.unsyncedWatchers = append(s.unsyncedWatchers, st.watchers...)
@@ -210,7 +210,7 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 	case replaced:
 		return nil
 	case errors.Is(st.err, mvcc.ErrDeletePending):
-		c.pauseReplay(state.PendingDeleteRetryInterval * time.Duration(1+st.unsyncedWatcherCount/maxDeletePollersPerInterval))
+		c.pauseReplay(state.PendingDeleteRetryInterval * time.Duration(1+st.unsyncedWatcherCount/maxPendingDeleteRetriesPerInterval))
 		return nil
 	case errors.Is(st.err, mvcc.ErrCompacted):
 		return s.cancelCompactedWatchers(st, send)
@@ -228,8 +228,8 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 			return err
 		}
 	}
-	if st.toRev-st.nextRev > replayThrottleLagRevisions {
-		if d := c.replayPacer.PauseDurationAfter(st.duration + time.Since(begin)); d > 0 && s.mayThrottleReplay() {
+	if st.toRev-st.nextRev > replayThrottleThresholdRevisions {
+		if d := c.replayPacer.PauseDurationForWork(st.duration + time.Since(begin)); d > 0 && s.mayThrottleReplay() {
 			c.pauseReplay(d)
 		}
 	}
@@ -238,11 +238,11 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 
 // mayThrottleReplay reports whether the stream's history reads may be slowed down in favor of client
 // requests. That requires every unsynced watcher to be far behind, and to be catching up at least
-// minReplayToWriteRatio times as fast as new revisions are written.
+// minReplayRateToWriteRateRatio times as fast as new revisions are written.
 func (s *Stream) mayThrottleReplay() bool {
 	rev := s.hub.Rev()
 	for _, w := range s.unsyncedWatchers {
-		if rev-w.nextRev <= replayThrottleLagRevisions || w.nextRev-w.unsyncedFromRev < minReplayToWriteRatio*(rev-w.unsyncedAtHubRev) {
+		if rev-w.nextRev <= replayThrottleThresholdRevisions || w.nextRev-w.nextRevAtReplayStart < minReplayRateToWriteRateRatio*(rev-w.publishedRevAtReplayStart) {
 			return false
 		}
 	}

@@ -112,7 +112,7 @@ func TestTailsAreBounded(t *testing.T) {
 // Many watchers that wait for the rows of a large delete poll no more often in total than a few watchers do.
 func TestWaitingForALargeDeleteHasAFixedCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const streams, refusals, pauses = 5 * maxDeletePollersPerInterval, 1 << 30, 30
+		const streams, refusals, pauses = 5 * maxPendingDeleteRetriesPerInterval, 1 << 30, 30
 		st := &deletingStore{store: newStore()}
 		st.refusals.Store(refusals)
 		h := NewHub(st, Options{})
@@ -126,7 +126,7 @@ func TestWaitingForALargeDeleteHasAFixedCost(t *testing.T) {
 		deleted := st.write(del("a"))
 		publish(h, state.RevisionEvents{Rev: deleted.Rev, LargeDeletes: []mvcc.LargeDelete{{FromKey: []byte("a"), KeyCount: 1}}})
 		time.Sleep(pauses * state.PendingDeleteRetryInterval)
-		if n, most := refusals-st.refusals.Swap(0), int32(streams+pauses*maxDeletePollersPerInterval); n > most {
+		if n, most := refusals-st.refusals.Swap(0), int32(streams+pauses*maxPendingDeleteRetriesPerInterval); n > most {
 			t.Errorf("%d reads failed, want at most %d", n, most)
 		}
 		time.Sleep(pauses * state.PendingDeleteRetryInterval)

@@ -11,16 +11,16 @@ import (
 const (
 	// maxCoalescedResponseBytes limits the size of the events that are coalesced into one response.
 	maxCoalescedResponseBytes = 256 << 10
-	// maxReusedOutboxItems is the largest capacity at which a stream keeps its send queue's slice for reuse.
-	maxReusedOutboxItems = 256
+	// maxReusableOutboxCapacity is the largest capacity at which a stream keeps its send queue's slice for reuse.
+	maxReusableOutboxCapacity = 256
 )
 
 // Run sends the stream's responses in order until ctx is canceled, send fails, the hub is closed, or history
 // cannot be read. It then closes the stream. Call it only once. send may block without affecting other
 // streams. pacer, if not nil, throttles the history reads of watchers that are far behind.
 func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
-	defer s.slotAcquirerWG.Wait()
-	defer s.abandonReplayStep()
+	defer s.largeRevisionLockWG.Wait()
+	defer s.waitAndDiscardReplayStep()
 	defer s.Close()
 	c := streamTimers{progressTimer: time.NewTimer(s.hub.opts.progressInterval()), replayPacer: pacer}
 	defer c.progressTimer.Stop()
@@ -33,10 +33,10 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 		// that was queued for a watcher before it became unsynced, so its events stay in order.
 		if s.runningReplayStep == nil {
 			select {
-			case releaseSlot := <-s.largeRevisionSlotCh:
+			case releaseLock := <-s.largeRevisionLockGrantedCh:
 				// Check for the large-revision lock first: once this stream holds it, other streams are
 				// blocked until it is released.
-				s.replayLargeRevision(ctx, releaseSlot)
+				s.replayLargeRevision(ctx, releaseLock)
 			default:
 				if len(s.unsyncedWatchers) > 0 && !c.isReplayPaused {
 					s.beginReplayStep(ctx, nil)
@@ -68,13 +68,13 @@ func (c *streamTimers) pauseReplay(d time.Duration) {
 // responses, or acquiring the lock for loading a large revision. It blocks only if idle is true. It returns
 // an error if the stream must terminate.
 func (s *Stream) waitForWork(ctx context.Context, c *streamTimers, idle bool, send func(Response) error) error {
-	wake, slotGranted := s.wakeCh, s.largeRevisionSlotCh
+	wake, lockGranted := s.wakeCh, s.largeRevisionLockGrantedCh
 	if !idle {
 		wake = alwaysReadyCh
 	}
 	var stepDone <-chan struct{}
 	if s.runningReplayStep != nil {
-		stepDone, slotGranted = s.runningReplayStep.doneCh, nil
+		stepDone, lockGranted = s.runningReplayStep.doneCh, nil
 	}
 	select {
 	case <-s.hub.closedCh:
@@ -86,8 +86,8 @@ func (s *Stream) waitForWork(ctx context.Context, c *streamTimers, idle bool, se
 	case <-c.progressTimer.C:
 		s.notifyIdleWatchers()
 		c.progressTimer.Reset(s.hub.opts.progressInterval())
-	case releaseSlot := <-slotGranted:
-		s.replayLargeRevision(ctx, releaseSlot)
+	case releaseLock := <-lockGranted:
+		s.replayLargeRevision(ctx, releaseLock)
 	case <-stepDone:
 		return s.finishReplayStep(ctx, c, send)
 	case <-c.resumeReplayCh:
@@ -107,7 +107,7 @@ var alwaysReadyCh = func() chan struct{} { c := make(chan struct{}); close(c); r
 // drainOutbox empties the stream's send queue and returns its responses. Under the same lock, it moves the
 // watchers that have become unsynced since the last call to s.unsyncedWatchers.
 func (s *Stream) drainOutbox() []outboxItem {
-	if cap(s.spareOutbox) > maxReusedOutboxItems {
+	if cap(s.spareOutbox) > maxReusableOutboxCapacity {
 		s.spareOutbox = nil
 	}
 	s.mu.Lock()
@@ -131,10 +131,10 @@ func (s *Stream) sendOutboxItems(items []outboxItem, send func(Response) error) 
 	s.coalesceEventItems(items)
 	for i := range items {
 		if err := s.sendOutboxItem(items, i, send); err != nil {
-			releaseItemEvents(items[i:])
+			releaseQueuedEvents(items[i:])
 			return err
 		}
-		releaseItemEvents(items[i : i+1])
+		releaseQueuedEvents(items[i : i+1])
 		items[i] = outboxItem{}
 	}
 	return nil
@@ -144,24 +144,24 @@ func (s *Stream) sendOutboxItems(items []outboxItem, send func(Response) error) 
 // client gets fewer and larger responses. It never moves events past a create or cancel response or a
 // progress notification, because those make guarantees about the events sent before them.
 func (s *Stream) coalesceEventItems(items []outboxItem) {
-	s.coalesceRound++
+	s.coalesceWindowID++
 	for i := range items {
 		it := &items[i]
-		if it.kind != eventsItem {
-			s.coalesceRound++
+		if it.kind != eventsResponseItem {
+			s.coalesceWindowID++
 			continue
 		}
-		if it.watcher.coalesceRound == s.coalesceRound {
+		if it.watcher.coalesceWindowID == s.coalesceWindowID {
 			if head := &items[it.watcher.coalesceTargetIndex]; head.coalescedBytes+it.events.memoryUsageBytes <= maxCoalescedResponseBytes {
 				items[head.lastCoalescedIndex].nextCoalescedIndex = i
 				head.coalescedItemCount, head.lastCoalescedIndex, head.rev = head.coalescedItemCount+1, i, it.rev
 				head.coalescedBytes += it.events.memoryUsageBytes
-				it.kind = coalescedItem
+				it.kind = mergedResponseItem
 				continue
 			}
 		}
 		it.lastCoalescedIndex, it.coalescedBytes = i, it.events.memoryUsageBytes
-		it.watcher.coalesceRound, it.watcher.coalesceTargetIndex = s.coalesceRound, i
+		it.watcher.coalesceWindowID, it.watcher.coalesceTargetIndex = s.coalesceWindowID, i
 	}
 }
 
@@ -183,14 +183,14 @@ func (s *Stream) sendOutboxItem(items []outboxItem, at int, send func(Response) 
 	it := &items[at]
 	r := Response{WatchID: it.watchID, Revision: it.rev}
 	switch it.kind {
-	case eventsItem:
+	case eventsResponseItem:
 		return s.sendEvents(it.watcher, it.rev, it.coalescedEvents(items), send)
-	case coalescedItem:
+	case mergedResponseItem:
 		return nil
-	case createdItem:
+	case createResponseItem:
 		r.Created, r.Err, r.Watcher = true, it.createErr, it.watcher
 		r.Canceled = it.createErr != nil
-	case canceledItem:
+	case cancelResponseItem:
 		r.Canceled = true
 		it.watcher.isDropped = true // no events may follow the cancel response, even from a running history read
 	}
@@ -201,7 +201,7 @@ func (s *Stream) sendEvents(w *watcher, rev int64, parts []*SharedEvents, send f
 	if w.isDropped {
 		return nil
 	}
-	w.sentSinceProgressTick = true
+	w.sentEventsSinceProgressTick = true
 	r := Response{WatchID: w.id, Watcher: w, Revision: rev, EventBatches: parts, AllowFragment: w.allowFragment}
 	s.sentEventCount.Add(uint64(r.EventCount()))
 	return send(r)

@@ -84,11 +84,11 @@ const maxQueuedControlResponses = 128
 type outboxItemKind uint8
 
 const (
-	eventsItem outboxItemKind = iota
-	createdItem
-	canceledItem
-	progressItem
-	coalescedItem // an item whose events were merged into an earlier response
+	eventsResponseItem outboxItemKind = iota
+	createResponseItem
+	cancelResponseItem
+	progressResponseItem
+	mergedResponseItem // an item whose events were merged into an earlier response
 )
 
 // outboxItem is a response that waits in a stream's outbox (its send queue).
@@ -156,15 +156,15 @@ type Stream struct {
 	// coalesceWindowID numbers the sequences of consecutive event responses in the send queue.
 	// coalesceEventItems merges responses only within one sequence, and increments the number to start the
 	// next.
-	coalesceRound uint64
+	coalesceWindowID uint64
 	// watchersAwaitingLargeRevision holds the unsynced watchers whose next revision is so large that the
 	// stream must acquire a global lock before loading it; see queueForLargeRevisionLock.
-	largeRevisionWaiters []*watcher
+	watchersAwaitingLargeRevision []*watcher
 	// largeRevisionLockGrantedCh delivers the unlock function once this stream has acquired the lock for
 	// loading a large revision. It is nil if the stream has not requested the lock.
-	largeRevisionSlotCh <-chan func()
+	largeRevisionLockGrantedCh <-chan func()
 	// largeRevisionLockWG lets Run wait for the goroutine that runs acquireLargeRevisionLock to exit.
-	slotAcquirerWG sync.WaitGroup
+	largeRevisionLockWG sync.WaitGroup
 }
 
 // NewStream returns a stream without watchers. The caller must call Run or Close.
@@ -197,7 +197,7 @@ func (s *Stream) CreateWatcher(ctx context.Context, r CreateRequest) error {
 	}
 	rev := max(h.publishedRev, h.historySource.Rev())
 	if err := s.assignWatchID(w); err != nil {
-		s.enqueueControlResponse(outboxItem{kind: createdItem, watchID: InvalidWatchID, rev: rev, createErr: err})
+		s.enqueueControlResponse(outboxItem{kind: createResponseItem, watchID: InvalidWatchID, rev: rev, createErr: err})
 		return nil
 	}
 	if w.startRev == 0 {
@@ -206,7 +206,7 @@ func (s *Stream) CreateWatcher(ctx context.Context, r CreateRequest) error {
 	w.nextRev = w.startRev
 	s.watchersByID[w.id] = w
 	h.stats.WatcherCount++
-	s.enqueueControlResponse(outboxItem{kind: createdItem, watchID: w.id, rev: rev, watcher: w})
+	s.enqueueControlResponse(outboxItem{kind: createResponseItem, watchID: w.id, rev: rev, watcher: w})
 	if w.startRev > h.publishedRev {
 		h.watcherIndex.add(w)
 		return nil
@@ -262,7 +262,7 @@ func (s *Stream) RejectCreateRequest(ctx context.Context, reason error) error {
 	if !s.isOpen() {
 		return ErrClosed
 	}
-	s.enqueueControlResponse(outboxItem{kind: createdItem, watchID: InvalidWatchID, rev: max(h.publishedRev, h.historySource.Rev()), createErr: reason})
+	s.enqueueControlResponse(outboxItem{kind: createResponseItem, watchID: InvalidWatchID, rev: max(h.publishedRev, h.historySource.Rev()), createErr: reason})
 	return nil
 }
 
@@ -285,7 +285,7 @@ func (s *Stream) CancelWatcher(ctx context.Context, id int64) error {
 	delete(s.watchersByID, id)
 	h.stats.WatcherCount--
 	h.removeWatcher(w)
-	s.enqueueControlResponse(outboxItem{kind: canceledItem, watchID: id, rev: max(h.publishedRev, h.historySource.Rev()), watcher: w})
+	s.enqueueControlResponse(outboxItem{kind: cancelResponseItem, watchID: id, rev: max(h.publishedRev, h.historySource.Rev()), watcher: w})
 	return nil
 }
 
@@ -309,7 +309,7 @@ func (h *Hub) removeWatcher(w *watcher) {
 	case stateSynced:
 		h.watcherIndex.remove(w)
 	case stateUnsynced:
-		h.dropLiveBuffer(w)
+		h.stopBufferingLiveEvents(w)
 		h.stats.UnsyncedWatcherCount--
 	}
 	w.state = stateCanceled
@@ -365,13 +365,13 @@ func (s *Stream) Close() {
 func (s *Stream) dropOutbox() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	releaseItemEvents(s.outbox)
+	releaseQueuedEvents(s.outbox)
 	s.outbox, s.outboxBytes, s.outboxEventCount = nil, 0, 0
 }
 
-// releaseItemEvents drops the references that queued responses hold on their events, so that the events stop
+// releaseQueuedEvents drops the references that queued responses hold on their events, so that the events stop
 // counting as unsent memory.
-func releaseItemEvents(items []outboxItem) {
+func releaseQueuedEvents(items []outboxItem) {
 	for i := range items {
 		if evs := items[i].events; evs != nil {
 			evs.memoryRefCount.release()
@@ -425,7 +425,7 @@ func (s *Stream) tryEnqueueEvents(w *watcher, evs *SharedEvents) bool {
 	}
 	evs.memoryRefCount.retain()
 	rev := evs.List[n-1].Kv.ModRevision
-	s.outbox = append(s.outbox, outboxItem{kind: eventsItem, watchID: w.id, rev: rev, watcher: w, events: evs})
+	s.outbox = append(s.outbox, outboxItem{kind: eventsResponseItem, watchID: w.id, rev: rev, watcher: w, events: evs})
 	s.outboxEventCount += n
 	s.outboxBytes += size
 	s.wakeSendLoop()
@@ -452,7 +452,7 @@ func (s *Stream) enqueueControlResponse(it outboxItem) {
 // starting at revision next. The caller must hold Hub.mu.
 func (s *Stream) addUnsyncedWatcher(w *watcher, next int64) {
 	w.state, w.nextRev = stateUnsynced, next
-	w.unsyncedFromRev, w.unsyncedAtHubRev = next, s.hub.publishedRev
+	w.nextRevAtReplayStart, w.publishedRevAtReplayStart = next, s.hub.publishedRev
 	s.hub.stats.UnsyncedWatcherCount++
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -478,9 +478,9 @@ func (s *Stream) notifyIdleWatchers() {
 		if !w.progressNotify {
 			continue
 		}
-		if !w.sentSinceProgressTick && w.state == stateSynced && h.publishedRev >= w.startRev-1 {
-			s.enqueueControlResponse(outboxItem{kind: progressItem, watchID: w.id, rev: h.publishedRev})
+		if !w.sentEventsSinceProgressTick && w.state == stateSynced && h.publishedRev >= w.startRev-1 {
+			s.enqueueControlResponse(outboxItem{kind: progressResponseItem, watchID: w.id, rev: h.publishedRev})
 		}
-		w.sentSinceProgressTick = false
+		w.sentEventsSinceProgressTick = false
 	}
 }

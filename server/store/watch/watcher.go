@@ -41,7 +41,7 @@ type watcher struct {
 	// nextRevAtReplayStart and publishedRevAtReplayStart are the values of nextRev and Hub.publishedRev when
 	// the watcher last became unsynced. They are used to compute how fast the watcher is catching up, and are
 	// synchronized like nextRev.
-	unsyncedFromRev, unsyncedAtHubRev int64
+	nextRevAtReplayStart, publishedRevAtReplayStart int64
 	// liveBuffer holds the events that are published while the watcher is unsynced and catching up, or is
 	// nil. It is guarded by Hub.mu.
 	liveBuffer *liveEventBuffer
@@ -54,15 +54,15 @@ type watcher struct {
 	// isDropped is true once no more events may be sent for the watcher, because DropWatcher has been called
 	// or the cancel response has been sent.
 	isDropped bool
-	// sentSinceProgressTick is true if the watcher has been sent events since the progress notification timer
+	// sentEventsSinceProgressTick is true if the watcher has been sent events since the progress notification timer
 	// last fired.
-	sentSinceProgressTick bool
+	sentEventsSinceProgressTick bool
 	// replayedEvents holds the events that the current history read has found for the watcher. The goroutine
 	// of that read owns the field until the read is done.
 	replayedEvents []*mvccpb.Event
 	// coalesceTargetIndex is the position in the send queue of the response into which this watcher's later
 	// events are merged. The position is stale unless coalesceWindowID equals the stream's coalesceWindowID.
-	coalesceRound       uint64
+	coalesceWindowID    uint64
 	coalesceTargetIndex int
 }
 
@@ -83,12 +83,12 @@ func (w *watcher) keyRange() mvcc.KeyRange {
 	return mvcc.KeyRange{From: w.key, To: w.rangeEnd}
 }
 
-// numWatchOptionVariants is the number of combinations of the noPut, noDelete and prevKV options.
-const numWatchOptionVariants = 8
+// numWatchOptionCombinations is the number of combinations of the noPut, noDelete and prevKV options.
+const numWatchOptionCombinations = 8
 
-// optionVariant encodes the watcher's noPut, noDelete and prevKV options as a number below
-// numWatchOptionVariants. Watchers of the same keys with the same number receive identical events.
-func (w *watcher) optionVariant() (kind int) {
+// optionsBitmask encodes the watcher's noPut, noDelete and prevKV options as a number below
+// numWatchOptionCombinations. Watchers of the same keys with the same number receive identical events.
+func (w *watcher) optionsBitmask() (kind int) {
 	for i, on := range []bool{w.noPut, w.noDelete, w.prevKV} {
 		if on {
 			kind |= 1 << i

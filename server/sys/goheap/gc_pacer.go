@@ -55,10 +55,10 @@ const (
 // --key-space=1000000 for memory) with and without GOGC in the server's environment.
 func startGCPacer(limitBytes int64) (started, stop func()) {
 	if os.Getenv("GOGC") != "" {
-		useHugePages(hugePageRegionBytes, limitBytes, 0)
+		enableHugePages(hugePageRegionBytes, limitBytes, 0)
 		return func() {}, func() {}
 	}
-	useHugePages(initialHugePageRegionBytes, limitBytes, 0)
+	enableHugePages(initialHugePageRegionBytes, limitBytes, 0)
 	p := &gcPacer{heapLimitBytes: limitBytes, headroomBytes: minGCHeadroomBytes, lastGCTime: time.Now(), currentGCPercent: defaultGCPercent, stopCh: make(chan struct{})}
 	p.idleTimer = time.AfterFunc(idleTimeout, p.returnMemoryToOS)
 	p.memberIsStarting.Store(true)
@@ -98,8 +98,8 @@ func (p *gcPacer) returnMemoryToOS() {
 	debug.FreeOSMemory()
 }
 
-// gcSentinel is an unreferenced object whose finalizer runs after the next collection.
-type gcSentinel struct{ _ [16]byte }
+// gcFinalizerSentinel is an unreferenced object whose finalizer runs after the next collection.
+type gcFinalizerSentinel struct{ _ [16]byte }
 
 // adjustGCPercent sets GOGC and arranges to run again after the next collection. Finalizers run one at a time, so it
 // needs no lock.
@@ -127,10 +127,10 @@ func (p *gcPacer) adjustGCPercent() {
 	}
 	if liveBytes >= minLiveBytesForHugePages && !p.hugePagesRequested {
 		p.hugePagesRequested = true
-		// useHugePages waits for a garbage collection, so it must not run on the finalizer goroutine.
-		go useHugePages(hugePageRegionBytes, p.heapLimitBytes, liveBytes)
+		// enableHugePages waits for a garbage collection, so it must not run on the finalizer goroutine.
+		go enableHugePages(hugePageRegionBytes, p.heapLimitBytes, liveBytes)
 	}
-	runtime.SetFinalizer(&gcSentinel{}, func(*gcSentinel) { p.adjustGCPercent() })
+	runtime.SetFinalizer(&gcFinalizerSentinel{}, func(*gcFinalizerSentinel) { p.adjustGCPercent() })
 }
 
 // nextGCHeadroomBytes returns how much the heap may grow before the next garbage collection. headroomBytes is

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// useHugePages requests transparent huge pages (2 MiB) for the heap, which most systems enable only on
+// enableHugePages requests transparent huge pages (2 MiB) for the heap, which most systems enable only on
 // request. Faulting in a million 4 KiB pages takes longer than filling them, and they do not fit in the TLB.
 // Go has no setting for huge pages, so this function allocates the memory that the heap may need later, calls
 // madvise on it, and frees it again. That uses no physical memory, because nothing is written, and the
@@ -20,7 +20,7 @@ import (
 // A client read takes about 4 µs of CPU. For random keys, huge pages save 0.2 µs with 100,000 keys and 0.5
 // µs with 300,000. To measure this, run `go test -bench Mixed/keys=100000 ./server/store/state` with and
 // without "never" in /sys/kernel/mm/transparent_hugepage/enabled.
-func useHugePages(size, limitBytes, liveBytes int64) {
+func enableHugePages(size, limitBytes, liveBytes int64) {
 	if limitBytes > 0 {
 		// Keep the huge page region well below the heap limit. The kernel may merge released pages back into
 		// huge pages without Go noticing, which could push the process over its limit. Subtract twice the

@@ -2,6 +2,6 @@
 
 package goheap
 
-// useHugePages is a no-op in this build: other operating systems lack transparent huge pages, and the race
+// enableHugePages is a no-op in this build: other operating systems lack transparent huge pages, and the race
 // detector would track the whole reserved heap.
-func useHugePages(_, _, _ int64) {}
+func enableHugePages(_, _, _ int64) {}

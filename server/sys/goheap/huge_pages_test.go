@@ -18,7 +18,7 @@ func TestHeapUsesHugePages(t *testing.T) {
 		t.Skipf("this system gives no huge pages: %s%v", choice, err)
 	}
 	before := memory(t)
-	useHugePages(hugePageRegionBytes, 0, 0)
+	enableHugePages(hugePageRegionBytes, 0, 0)
 	if now := memory(t); now["Rss"] > before["Rss"]+16<<10 {
 		t.Errorf("%d kB of memory for nothing, %d before", now["Rss"], before["Rss"])
 	}
@@ -43,7 +43,7 @@ func TestReservationUsesNoMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := memory(t)["VmHWM"]
-		useHugePages(hugePageRegionBytes, 0, 0)
+		enableHugePages(hugePageRegionBytes, 0, 0)
 		if peak := memory(t)["VmHWM"]; peak > before+16<<10 {
 			t.Fatalf("%d kB of memory for nothing, %d before", peak, before)
 		}

@@ -15,7 +15,7 @@ const (
 	// pacingCooldown is how long a Pacer from NewWithCooldown keeps pausing after the last request was
 	// served. It must exceed the time that a request waits for a CPU while background work occupies all of
 	// them.
-	pacingHoldDuration = 50 * time.Millisecond
+	pacingCooldown = 50 * time.Millisecond
 )
 
 var longTaskSignal = make(chan struct{}, 1)
@@ -43,8 +43,8 @@ type Pacer struct {
 	// lastServedRequestCount is the value of servedRequestCount after the previous unit of work. A change
 	// since then means that client requests are being served.
 	lastServedRequestCount uint64
-	// holdAfterRequest is how long the Pacer keeps pausing after the last request was served.
-	holdAfterRequest time.Duration
+	// cooldownAfterRequest is how long the Pacer keeps pausing after the last request was served.
+	cooldownAfterRequest time.Duration
 	// keepPacingUntil is the time until which the Pacer pauses even if no further request is served.
 	keepPacingUntil time.Time
 	// workStartedAt is when the current unit of work started.
@@ -67,9 +67,9 @@ func New(share float64, served func() uint64) *Pacer {
 // NewWithCooldown is like New, but the Pacer keeps pausing for a short time after the last request was
 // served. Use it for work that many clients can start at once. Such work can occupy all CPUs so that no
 // request completes, and without the cooldown the member would wrongly appear idle.
-func NewWithHoldPeriod(share float64, served func() uint64) *Pacer {
+func NewWithCooldown(share float64, served func() uint64) *Pacer {
 	p := New(share, served)
-	p.holdAfterRequest = pacingHoldDuration
+	p.cooldownAfterRequest = pacingCooldown
 	return p
 }
 
@@ -80,7 +80,7 @@ func (p *Pacer) Pause(ctx context.Context) error {
 	if p == nil {
 		return ctx.Err()
 	}
-	if pause := p.PauseDurationAfter(time.Since(p.workStartedAt)); pause > 0 {
+	if pause := p.PauseDurationForWork(time.Since(p.workStartedAt)); pause > 0 {
 		if err := p.sleepFor(ctx, pause); err != nil {
 			return err
 		}
@@ -89,9 +89,9 @@ func (p *Pacer) Pause(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// PauseDurationAfter returns how long to pause after a unit of work that took the given time. It is for callers that do
+// PauseDurationForWork returns how long to pause after a unit of work that took the given time. It is for callers that do
 // other work during the pause; all others should call Pause.
-func (p *Pacer) PauseDurationAfter(elapsed time.Duration) time.Duration {
+func (p *Pacer) PauseDurationForWork(elapsed time.Duration) time.Duration {
 	if p == nil {
 		return 0
 	}
@@ -115,7 +115,7 @@ func (p *Pacer) hasRecentRequests() bool {
 	if served == p.lastServedRequestCount {
 		return time.Now().Before(p.keepPacingUntil)
 	}
-	p.lastServedRequestCount, p.keepPacingUntil = served, time.Now().Add(p.holdAfterRequest)
+	p.lastServedRequestCount, p.keepPacingUntil = served, time.Now().Add(p.cooldownAfterRequest)
 	return true
 }
 

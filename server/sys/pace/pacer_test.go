@@ -72,19 +72,19 @@ func TestServedDuringThePause(t *testing.T) {
 	})
 }
 
-// A Pacer from NewWithHoldPeriod keeps pausing for a while after a request. A Pacer from New does not,
+// A Pacer from NewWithCooldown keeps pausing for a while after a request. A Pacer from New does not,
 // because a few requests would then slow it down as much as many.
 func TestPausesAfterARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const piece = 5 * time.Millisecond
 		served := uint64(0)
 		count := func() uint64 { return served }
-		plain, crowded := New(0.5, count), NewWithHoldPeriod(0.5, count)
+		plain, crowded := New(0.5, count), NewWithCooldown(0.5, count)
 		served++
 		var plainPauses, crowdedPauses time.Duration
 		for range 100 {
-			plainPauses += plain.PauseDurationAfter(piece)
-			crowdedPauses += crowded.PauseDurationAfter(piece)
+			plainPauses += plain.PauseDurationForWork(piece)
+			crowdedPauses += crowded.PauseDurationForWork(piece)
 			time.Sleep(piece)
 		}
 		if plainPauses != piece || crowdedPauses != 50*time.Millisecond {

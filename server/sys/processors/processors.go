@@ -20,9 +20,9 @@ const (
 	// second.
 	cpuSaturationThreshold = 0.9
 	// A member switches to GOMAXPROCS=1 after it has used at most lowCPUUsageThreshold CPUs for
-	// minLowCPUUsageDuration.
-	lowCPUUsageThreshold   = 1.0
-	minLowCPUUsageDuration = time.Second
+	// lowUsageTimeBeforeSingleCPU.
+	lowCPUUsageThreshold        = 1.0
+	lowUsageTimeBeforeSingleCPU = time.Second
 	// singleCPUStableDuration is how long a switch to GOMAXPROCS=1 must last to count as successful. If the
 	// member has to switch back to all CPUs sooner, the wait before its next attempt doubles, up to
 	// maxSingleCPURetryBackoff.
@@ -85,9 +85,9 @@ type cpuLoadSample struct {
 	// number of CPUs in use.
 	avgRunnableGoroutines, usedCPUs float64
 	liveHeapBytes                   uint64
-	// longTaskActive is true if a long-running task, such as a large list or a login, was active. On one CPU, small
+	// hasLongRunningTask is true if a long-running task, such as a large list or a login, was active. On one CPU, small
 	// requests would queue behind it.
-	longTaskActive bool
+	hasLongRunningTask bool
 }
 
 // gomaxprocsGovernor decides between one CPU and all CPUs.
@@ -106,14 +106,14 @@ type gomaxprocsGovernor struct {
 func (c *gomaxprocsGovernor) observeSample(s cpuLoadSample) (singleCPU bool) {
 	c.timeInCurrentMode += sampleInterval
 	c.avgUsedCPUs += (s.usedCPUs - c.avgUsedCPUs) / 5
-	enough := s.avgRunnableGoroutines <= maxAvgRunnableGoroutines && !s.longTaskActive && s.liveHeapBytes <= maxSingleCPUHeapBytes
+	enough := s.avgRunnableGoroutines <= maxAvgRunnableGoroutines && !s.hasLongRunningTask && s.liveHeapBytes <= maxSingleCPUHeapBytes
 	if c.usingSingleCPU {
 		if !enough || c.avgUsedCPUs > cpuSaturationThreshold {
 			c.singleCPURetryBackoff *= 2
 			if c.timeInCurrentMode >= singleCPUStableDuration {
 				c.singleCPURetryBackoff = 0
 			}
-			c.singleCPURetryBackoff = min(max(c.singleCPURetryBackoff, minLowCPUUsageDuration), maxSingleCPURetryBackoff)
+			c.singleCPURetryBackoff = min(max(c.singleCPURetryBackoff, lowUsageTimeBeforeSingleCPU), maxSingleCPURetryBackoff)
 			c.usingSingleCPU, c.timeInCurrentMode, c.timeAtLowCPUUsage = false, 0, 0
 		}
 		return c.usingSingleCPU
@@ -121,7 +121,7 @@ func (c *gomaxprocsGovernor) observeSample(s cpuLoadSample) (singleCPU bool) {
 	if c.timeAtLowCPUUsage += sampleInterval; !enough || s.usedCPUs > lowCPUUsageThreshold {
 		c.timeAtLowCPUUsage = 0
 	}
-	if c.timeAtLowCPUUsage >= minLowCPUUsageDuration && c.timeInCurrentMode >= c.singleCPURetryBackoff {
+	if c.timeAtLowCPUUsage >= lowUsageTimeBeforeSingleCPU && c.timeInCurrentMode >= c.singleCPURetryBackoff {
 		c.usingSingleCPU, c.timeInCurrentMode, c.avgUsedCPUs = true, 0, 0
 	}
 	return c.usingSingleCPU
@@ -167,7 +167,7 @@ func (m *cpuLoadMeter) readSample() (s cpuLoadSample) {
 	s.liveHeapBytes = m.runtimeMetrics[1].Value.Uint64()
 	select {
 	case <-pace.LongTaskSignal():
-		s.longTaskActive = true
+		s.hasLongRunningTask = true
 	default:
 	}
 	m.prevCPUTime, m.prevSampleTime = cpu, now

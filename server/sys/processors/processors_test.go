@@ -26,15 +26,15 @@ func TestGovernor(t *testing.T) {
 			t.Errorf("%s: one processor %v, want %v", what, singleCPU, want)
 		}
 	}
-	step("soon after the start", minLowCPUUsageDuration/2, quiet, false)
+	step("soon after the start", lowUsageTimeBeforeSingleCPU/2, quiet, false)
 	step("with much to do", time.Minute, cpuLoadSample{usedCPUs: 1.5}, false)
-	step("with little to do", minLowCPUUsageDuration, quiet, true)
+	step("with little to do", lowUsageTimeBeforeSingleCPU, quiet, true)
 	step("while one is enough", time.Hour, quiet, true)
 	step("when many wait", sampleInterval, crowded, false)
-	step("after a calm second", minLowCPUUsageDuration, quiet, true)
+	step("after a calm second", lowUsageTimeBeforeSingleCPU, quiet, true)
 	step("when many wait again", sampleInterval, crowded, false)
-	step("the second try takes longer", minLowCPUUsageDuration, quiet, false)
-	step("and comes", minLowCPUUsageDuration, quiet, true)
+	step("the second try takes longer", lowUsageTimeBeforeSingleCPU, quiet, false)
+	step("and comes", lowUsageTimeBeforeSingleCPU, quiet, true)
 	for range 20 {
 		after(&c, sampleInterval, crowded)
 		after(&c, maxSingleCPURetryBackoff-sampleInterval, quiet)
@@ -51,7 +51,7 @@ func TestSaturatedCPUSwitchesToAllCPUs(t *testing.T) {
 		within time.Duration
 	}{
 		"the processor is full": {cpuLoadSample{avgRunnableGoroutines: 1, usedCPUs: 1}, 1200 * time.Millisecond},
-		"a large list is read":  {cpuLoadSample{usedCPUs: 0.3, longTaskActive: true}, sampleInterval},
+		"a large list is read":  {cpuLoadSample{usedCPUs: 0.3, hasLongRunningTask: true}, sampleInterval},
 	} {
 		var choice gomaxprocsGovernor
 		if !after(&choice, time.Minute, cpuLoadSample{}) || after(&choice, c.within, c.s) {
@@ -65,7 +65,7 @@ func TestPacedWorkIsNoticed(t *testing.T) {
 	if err := pace.New(1, func() uint64 { return 0 }).Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !m.readSample().longTaskActive || m.readSample().longTaskActive {
+	if !m.readSample().hasLongRunningTask || m.readSample().hasLongRunningTask {
 		t.Error("a step of long work was not noticed, or twice")
 	}
 }
@@ -112,7 +112,7 @@ func TestAutoTuneRespectsGOMAXPROCS(t *testing.T) {
 	defer runtime.SetDefaultGOMAXPROCS()
 	runtime.GOMAXPROCS(2)
 	defer AutoTuneGOMAXPROCS()()
-	time.Sleep(minLowCPUUsageDuration + 3*sampleInterval)
+	time.Sleep(lowUsageTimeBeforeSingleCPU + 3*sampleInterval)
 	if n := runtime.GOMAXPROCS(0); n != 2 {
 		t.Errorf("%d processors are used, want 2", n)
 	}

@@ -124,7 +124,7 @@ func (a *archiver) finish() {
 		if a.target = w.leader(); a.target == nil {
 			w.runUntil(w.now+second, nil)
 		}
-		a.send(1<<20, func(more bool) { answered, done = true, !more && a.chain.contents.HasAllKeys() })
+		a.send(1<<20, func(more bool) { answered, done = true, !more && a.chain.contents.HasReceivedAllKeys() })
 		if !w.runUntil(deadline, func() bool { return answered }) {
 			w.failf("the archiver does not catch up")
 		}

@@ -176,7 +176,7 @@ func (g *groupDriver) step(o loop) (more bool, err error) {
 
 // doInRaftLoop queues f for the next Raft step.
 func (g *groupDriver) doInRaftLoop(f func(*replica.Replica) error) {
-	g.driver.ScheduleOnReplica(f)
+	g.driver.ScheduleReplicaCallback(f)
 	g.wakeLoops()
 }
 

@@ -62,7 +62,7 @@ func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesRespon
 	for _, changed := range resp.Keyspaces {
 		now := changed.Position
 		w.tracef("  keyspace %d: %s, revision %d.%d, %d bytes, copying %v", now.Origin, changed.Beginning, now.Revision, now.Sub, len(changed.Rows), now.Copying)
-		k, was := a.keyspaceOf(now.Origin), a.all.KeyspaceByOrigin(now.Origin)
+		k, was := a.keyspaceOf(now.Origin), a.all.KeyspaceByOriginalID(now.Origin)
 		if k == nil || was == nil {
 			continue
 		}
@@ -71,7 +71,7 @@ func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesRespon
 		switch {
 		case slices.ContainsFunc(k.revGaps, func(at int64) bool { return from < at && at <= now.Revision }):
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
-		case changefeed.RestartsStream(changed) && compacted > from+1:
+		case changefeed.RestartsChangeFeed(changed) && compacted > from+1:
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
 			w.stats[gapsCount]++
 		}
@@ -85,8 +85,8 @@ func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesRespon
 // recordHolds records the compaction holds that the member has after a response.
 func (a *archiver) recordHolds(c *changesCall, resp *metastorepb.ChangesResponse) {
 	for _, s := range c.sources { // The member also reads keyspaces that its response omits.
-		if kept, ok := a.holds[s.Keyspace]; ok && a.all.KeyspaceByOrigin(uint32(s.OriginalID)) != nil {
-			a.holds[s.Keyspace] = compactionHold{a.all.KeyspaceByOrigin(uint32(s.OriginalID)).Position.Revision + 1, kept.until}
+		if kept, ok := a.holds[s.Keyspace]; ok && a.all.KeyspaceByOriginalID(uint32(s.OriginalID)) != nil {
+			a.holds[s.Keyspace] = compactionHold{a.all.KeyspaceByOriginalID(uint32(s.OriginalID)).Position.Revision + 1, kept.until}
 		}
 	}
 	for _, changed := range resp.Keyspaces {
@@ -117,7 +117,7 @@ func (a *archiver) checkRecoveryPoint(c *changesCall) {
 	}
 	now := recoveryPoint{responses: len(a.chain.responses)}
 	for _, got := range a.chain.contents.Keyspaces() {
-		if got.HasAllKeys {
+		if got.HasReceivedAllKeys {
 			now.complete = append(now.complete, got.Position)
 		}
 	}
@@ -129,7 +129,7 @@ func (a *archiver) checkRecoveryPoint(c *changesCall) {
 func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Replayer) {
 	w, id := a.w, c.r.m.id
 	for _, k := range c.usable {
-		if contents.KeyspaceByOrigin(uint32(k.id)) == nil && !k.mayHaveBeenMissing(c.began) {
+		if contents.KeyspaceByOriginalID(uint32(k.id)) == nil && !k.mayHaveBeenMissing(c.began) {
 			w.failf("the moment from member %d lacks the keyspace%s", id, k)
 		}
 	}
@@ -143,7 +143,7 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Replayer) {
 			w.failf("the moment from member %d has the keyspace%s as %q", id, k, got.Description.GetName())
 		case got.Position.Revision < c.acked[k]:
 			w.failf("the moment from member %d has revision %d%s, but %d was acknowledged before the call", id, got.Position.Revision, k, c.acked[k])
-		case got.HasAllKeys:
+		case got.HasReceivedAllKeys:
 			a.checkKeys(k, contents)
 		}
 	}
@@ -153,7 +153,7 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Replayer) {
 // a point-in-time recovery does.
 func (a *archiver) checkBetween(last recoveryPoint, from *metastorepb.ChangesPosition) {
 	w, origin, later := a.w, from.Origin, a.chain.responses[last.responses:]
-	k, to := a.keyspaceOf(origin), a.chain.contents.KeyspaceByOrigin(origin)
+	k, to := a.keyspaceOf(origin), a.chain.contents.KeyspaceByOriginalID(origin)
 	if k == nil || to == nil || to.Position.Revision == from.Revision || restartsIn(later, origin) {
 		return
 	}
@@ -182,7 +182,7 @@ func (a *archiver) checkBetween(last recoveryPoint, from *metastorepb.ChangesPos
 func restartsIn(responses []*metastorepb.ChangesResponse, origin uint32) bool {
 	return slices.ContainsFunc(responses, func(resp *metastorepb.ChangesResponse) bool {
 		return slices.ContainsFunc(resp.Keyspaces, func(c *metastorepb.KeyspaceChanges) bool {
-			return c.Position.Origin == origin && changefeed.RestartsStream(c)
+			return c.Position.Origin == origin && changefeed.RestartsChangeFeed(c)
 		})
 	})
 }

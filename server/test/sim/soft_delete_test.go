@@ -201,7 +201,7 @@ func (w *world) undeleteRandom() {
 		_, err := r.all.UndeleteKeyspace(ctx, auth.Identity{}, id, name)
 		return err
 	}, func(err error) {
-		if errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrNameOfDeletedKeyspace) {
+		if errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrNameUsedByDeletedKeyspace) {
 			w.failf("the keyspace %d cannot come back under a new name: %v", id, err)
 		}
 	})

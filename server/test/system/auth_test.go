@@ -20,7 +20,7 @@ import (
 // permissions.
 func checkAuthEnforced(t *testing.T, m *member.Member) {
 	t.Helper()
-	ctx := member.Timeout(t, 60*time.Second)
+	ctx := member.ContextWithTimeout(t, 60*time.Second)
 	anonymous := member.Connect(t, m)
 	if _, err := anonymous.Get(ctx, "a/1"); !errors.Is(err, rpctypes.ErrUserEmpty) {
 		t.Errorf("%s: anonymous Get: %v", m.Name, err)
@@ -74,7 +74,7 @@ func takeSnapshot(ctx context.Context, c *clientv3.Client) error {
 // Users and permissions are replicated to all members, and survive restarts and snapshots.
 func TestAuthSurvivesRestartsAndSnapshots(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--bcrypt-cost=4", "--snapshot-count=20", "--snapshot-catchup-entries=5")
 		member.EnableAuth(t, member.Connect(t, members[0]))
 		for _, m := range members {
@@ -93,7 +93,7 @@ func TestAuthSurvivesRestartsAndSnapshots(t *testing.T) {
 		// A member that was down receives users and permissions in a snapshot.
 		lag := members[2]
 		lag.Kill()
-		ctx := member.Timeout(t, 60*time.Second)
+		ctx := member.ContextWithTimeout(t, 60*time.Second)
 		root := member.ConnectAs(t, "root", "top", members[0], members[1])
 		if _, err := root.UserChangePassword(ctx, "user", "other"); err != nil {
 			t.Fatal(err)
@@ -105,7 +105,7 @@ func TestAuthSurvivesRestartsAndSnapshots(t *testing.T) {
 		}
 		lag.Start()
 		member.Eventually(t, 20*time.Second, func() error {
-			_, err := member.ConnectAs(t, "user", "other", lag).Get(member.Timeout(t, 5*time.Second), "a/1")
+			_, err := member.ConnectAs(t, "user", "other", lag).Get(member.ContextWithTimeout(t, 5*time.Second), "a/1")
 			return err
 		})
 		if _, err := member.Connect(t, lag).Get(ctx, "a/1", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrUserEmpty) {
@@ -119,7 +119,7 @@ func waitUserServed(t *testing.T, m *member.Member) {
 	t.Helper()
 	c := member.ConnectAs(t, "user", "secret", m)
 	member.Eventually(t, 20*time.Second, func() error {
-		_, err := c.Get(member.Timeout(t, 5*time.Second), "a/1")
+		_, err := c.Get(member.ContextWithTimeout(t, 5*time.Second), "a/1")
 		return err
 	})
 }
@@ -127,10 +127,10 @@ func waitUserServed(t *testing.T, m *member.Member) {
 // A token that one member issues is immediately valid on the others.
 func TestTokenIsValidOnAllMembers(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--bcrypt-cost=4")
 		member.EnableAuth(t, member.Connect(t, members[0]))
-		ctx := member.Timeout(t, 60*time.Second)
+		ctx := member.ContextWithTimeout(t, 60*time.Second)
 		for range 10 {
 			a, err := member.Connect(t, members[0]).Authenticate(ctx, "user", "secret")
 			if err != nil {
@@ -154,20 +154,20 @@ func withToken(ctx context.Context, token string) context.Context {
 // The common name in a client certificate identifies the user.
 func TestClientCertAuth(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		dir := member.WriteCerts(t, "server", "root", "user", "stranger")
 		m := member.New(t, "tls", engine)
 		args := append(m.Args(), "--bcrypt-cost=4", "--client-cert-auth", "--trusted-ca-file="+filepath.Join(dir, "ca.pem"),
 			"--cert-file="+filepath.Join(dir, "server.pem"), "--key-file="+filepath.Join(dir, "server.key"),
 			"--listen-client-urls=https://"+m.ClientAddr, "--advertise-client-urls=https://"+m.ClientAddr)
-		m.StartArgs(args)
+		m.StartWithArgs(args)
 		root := member.ConnectWithCert(t, dir, "root", m)
 		member.Eventually(t, 20*time.Second, func() error {
-			_, err := root.Get(member.Timeout(t, 5*time.Second), "x")
+			_, err := root.Get(member.ContextWithTimeout(t, 5*time.Second), "x")
 			return err
 		})
 		member.EnableAuth(t, root)
-		ctx := member.Timeout(t, 30*time.Second)
+		ctx := member.ContextWithTimeout(t, 30*time.Second)
 		if _, err := root.Put(ctx, "b", "1"); err != nil {
 			t.Errorf("root: %v", err)
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestOneMember(t *testing.T) {
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		m := member.New(t, "solo", engine)
 		started := time.Now()
 		m.Start()
@@ -20,7 +20,7 @@ func TestOneMember(t *testing.T) {
 			t.Errorf("the first answer took %s", took)
 		}
 		c := member.Connect(t, m)
-		ctx := member.Timeout(t, 30*time.Second)
+		ctx := member.ContextWithTimeout(t, 30*time.Second)
 		for i := range 100 {
 			if _, err := c.Put(ctx, fmt.Sprintf("k%03d", i), fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
@@ -45,9 +45,9 @@ func TestOneMember(t *testing.T) {
 
 func TestThreeMembersAgree(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3)
-		ctx := member.Timeout(t, 60*time.Second)
+		ctx := member.ContextWithTimeout(t, 60*time.Second)
 		for i, m := range members {
 			if _, err := member.Connect(t, m).Put(ctx, fmt.Sprintf("from-%d", i), "v"); err != nil {
 				t.Fatal(err)
@@ -60,14 +60,14 @@ func TestThreeMembersAgree(t *testing.T) {
 				}
 			}
 		}
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 	})
 }
 
 // Gracefully stopping the leader, three times in a row, causes no client errors.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3)
 		for range 3 {
 			m := member.Leader(t, members)
@@ -77,14 +77,14 @@ func TestRollingRestart(t *testing.T) {
 					rest = append(rest, o)
 				}
 			}
-			l := member.StartLoad(member.Connect(t, rest...), 4)
+			l := member.StartWriteLoad(member.Connect(t, rest...), 4)
 			began := time.Now()
 			m.Terminate()
 			next := member.Leader(t, rest)
 			t.Logf("%s leads after %s; the stop took in all", next.Name, time.Since(began))
-			before := l.Writes.Load()
+			before := l.AckedWriteCount.Load()
 			member.Eventually(t, 10*time.Second, func() error {
-				if l.Writes.Load() == before {
+				if l.AckedWriteCount.Load() == before {
 					return fmt.Errorf("no write since the hand-over")
 				}
 				return nil
@@ -92,7 +92,7 @@ func TestRollingRestart(t *testing.T) {
 			m.Start()
 			m.WaitServing()
 			l.Stop()
-			if n := l.Failed.Load(); n > 0 {
+			if n := l.FailedWriteCount.Load(); n > 0 {
 				t.Errorf("%d writes failed while %s was stopped", n, m.Name)
 			}
 			l.Verify(t, member.Connect(t, m))
@@ -103,9 +103,9 @@ func TestRollingRestart(t *testing.T) {
 // A member that was down while the Raft log was truncated catches up from a snapshot under load.
 func TestLaggingMemberGetsSnapshot(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")
-		ctx := member.Timeout(t, 120*time.Second)
+		ctx := member.ContextWithTimeout(t, 120*time.Second)
 		// Kill a follower, because requests in flight to a killed leader have an unknown outcome.
 		lag, rest := members[2], members[:2]
 		if member.Leader(t, members) == lag {
@@ -118,7 +118,7 @@ func TestLaggingMemberGetsSnapshot(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l := member.StartLoad(c, 2)
+		l := member.StartWriteLoad(c, 2)
 		lag.Start()
 		lag.WaitServing()
 		l.Stop()
@@ -126,11 +126,11 @@ func TestLaggingMemberGetsSnapshot(t *testing.T) {
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "599" {
 			t.Fatalf("the member that lagged reads %v, %v", r, err)
 		}
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 		// The member keeps the snapshot's data after a restart.
 		lag.Kill()
 		lag.Start()
 		lag.WaitServing()
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 	})
 }

@@ -32,19 +32,19 @@ func TestFaultsCorruptFile(t *testing.T) {
 	for what, damage := range corruptionTargets {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
-			member.EachEngine(t, func(t *testing.T, engine string) {
+			member.RunForEachEngine(t, func(t *testing.T, engine string) {
 				members := member.NewCluster(t, engine, 3, faultFlags...)
 				member.StartAll(members)
 				h := startHistory(t, 6, members...)
-				victim := member.Others(members, member.Leader(t, members))[0]
-				rest := member.Others(members, victim)
+				victim := member.AllExcept(members, member.Leader(t, members))[0]
+				rest := member.AllExcept(members, victim)
 				file := waitFile(t, h, victim, damage.patterns)
 				id := member.ID(t, victim)
 				victim.Terminate()
 				flipBit(t, file, damage.offset)
 				victim.Start()
 				readUntilExit(t, victim)
-				if code := victim.ExitCode(member.RequestTimeout); code != exit.DataCorrupt {
+				if code := victim.WaitForExitCode(member.RequestTimeout); code != exit.DataCorrupt {
 					t.Errorf("exit code %d, want %d", code, exit.DataCorrupt)
 				}
 				_, last, _ := strings.Cut(victim.Output.String(), "metastore: ")
@@ -55,7 +55,7 @@ func TestFaultsCorruptFile(t *testing.T) {
 				h.nextRound()
 				fresh := replaceMember(t, victim, id, rest)
 				h.verify(append(rest, fresh)...)
-				member.CheckHashes(t, append(rest, fresh))
+				member.RequireEqualKVHashes(t, append(rest, fresh))
 			})
 		})
 	}
@@ -103,7 +103,7 @@ func readUntilExit(t *testing.T, m *member.Member) {
 		if !m.Running() {
 			return nil
 		}
-		_, err := c.Get(member.Timeout(t, time.Second), "", clientv3.WithFromKey(), clientv3.WithSerializable())
+		_, err := c.Get(member.ContextWithTimeout(t, time.Second), "", clientv3.WithFromKey(), clientv3.WithSerializable())
 		if err == nil {
 			err = errors.New("everything was read")
 		}
@@ -116,13 +116,13 @@ func replaceMember(t *testing.T, lost *member.Member, id uint64, rest []*member.
 	t.Helper()
 	c := member.Connect(t, rest...)
 	member.Eventually(t, member.RequestTimeout, func() error {
-		_, err := c.MemberRemove(member.Timeout(t, 10*time.Second), id)
+		_, err := c.MemberRemove(member.ContextWithTimeout(t, 10*time.Second), id)
 		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
 			t.Fatal(err)
 		}
 		return err
 	})
-	m := member.NewJoiner(t, lost.Name+"-again", lost.Engine, rest)
+	m := member.NewJoiningMember(t, lost.Name+"-again", lost.Engine, rest)
 	m.Flags = lost.Flags
 	id = member.AddLearner(t, c, m)
 	m.Start()

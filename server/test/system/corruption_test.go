@@ -73,11 +73,11 @@ func TestCorruptAlarmNamesMember(t *testing.T) {
 	for name, flags := range checks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			member.EachEngine(t, func(t *testing.T, engine string) {
+			member.RunForEachEngine(t, func(t *testing.T, engine string) {
 				members := member.StartCluster(t, engine, 3, append(flush, flags...)...)
 				odd := members[2]
 				c := member.Connect(t, members[:2]...)
-				ctx := member.Timeout(t, time.Minute)
+				ctx := member.ContextWithTimeout(t, time.Minute)
 				for i := range 60 {
 					key := fmt.Sprintf("key/%d", i%20)
 					if i == 0 {
@@ -110,13 +110,13 @@ func TestCorruptAlarmNamesMember(t *testing.T) {
 // checkInitialCorruptCheckFails checks that the member exits before it serves requests.
 func checkInitialCorruptCheckFails(t *testing.T, m *member.Member) {
 	t.Helper()
-	m.StartArgs(append(m.Args(), "--feature-gates=InitialCorruptCheck=true"))
-	if code := m.ExitCode(30 * time.Second); code != exit.DataCorrupt {
+	m.StartWithArgs(append(m.Args(), "--feature-gates=InitialCorruptCheck=true"))
+	if code := m.WaitForExitCode(30 * time.Second); code != exit.DataCorrupt {
 		t.Errorf("the exit code is %d, want %d", code, exit.DataCorrupt)
 	}
 	if out := m.Output.String(); !strings.Contains(out, "those members are a majority, so this member must not serve requests: replace it") ||
 		strings.Count(out, "ready to serve client requests") != 1 {
-		t.Errorf("it said:\n%s", member.Tail(out, 10))
+		t.Errorf("it said:\n%s", member.LastLines(out, 10))
 	}
 }
 
@@ -124,7 +124,7 @@ func checkInitialCorruptCheckFails(t *testing.T, m *member.Member) {
 func checkCorruptAlarm(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	member.Eventually(t, 20*time.Second, func() error {
-		alarms, err := c.AlarmList(member.Timeout(t, 5*time.Second))
+		alarms, err := c.AlarmList(member.ContextWithTimeout(t, 5*time.Second))
 		if err != nil {
 			return err
 		}
@@ -136,10 +136,10 @@ func checkCorruptAlarm(t *testing.T, c *clientv3.Client, id uint64) {
 		}
 		return nil
 	})
-	if _, err := c.Put(member.Timeout(t, 10*time.Second), "x", "y"); !errors.Is(err, rpctypes.ErrCorrupt) {
+	if _, err := c.Put(member.ContextWithTimeout(t, 10*time.Second), "x", "y"); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("a put gives %v, want %v", err, rpctypes.ErrCorrupt)
 	}
-	if _, err := c.Get(member.Timeout(t, 10*time.Second), "victim"); err != nil {
+	if _, err := c.Get(member.ContextWithTimeout(t, 10*time.Second), "victim"); err != nil {
 		t.Errorf("a read gives %v", err)
 	}
 }

@@ -18,9 +18,9 @@ import (
 // raised again when the downgrade is canceled.
 func TestDowngrade(t *testing.T) {
 	t.Parallel()
-	members := member.StartCluster(t, member.Engines()[0], 3)
+	members := member.StartCluster(t, member.StorageEngines()[0], 3)
 	c := member.Connect(t, members...)
-	ctx := member.Timeout(t, time.Minute)
+	ctx := member.ContextWithTimeout(t, time.Minute)
 	allMembers := func(enabled, cluster string) {
 		t.Helper()
 		for _, m := range members {

@@ -19,12 +19,12 @@ const maxWriteLatency = 5 * time.Second
 // All connections of a leader close while its process stays alive. It remains the leader, and no write hangs.
 func TestLeaderSurvivesClosedConnections(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 3, slowElectionFlags...)
+	members := member.NewCluster(t, member.StorageEngines()[0], 3, slowElectionFlags...)
 	l := connectByRelays(t, members)
 	member.StartAll(members)
 	leader := member.Leader(t, members)
 	term := termOf(t, leader)
-	w := startTimedWriters(t, member.Others(members, leader))
+	w := startTimedWriters(t, member.AllExcept(members, leader))
 	for range 5 {
 		w.await(100)
 		l.closeConnections(slices.Index(members, leader))
@@ -40,10 +40,10 @@ func TestLeaderSurvivesClosedConnections(t *testing.T) {
 // hangs.
 func TestFastFailoverAfterLeaderKill(t *testing.T) {
 	t.Parallel()
-	members := member.StartCluster(t, member.Engines()[0], 3, slowElectionFlags...)
+	members := member.StartCluster(t, member.StorageEngines()[0], 3, slowElectionFlags...)
 	for range 3 {
 		leader := member.Leader(t, members)
-		w := startTimedWriters(t, member.Others(members, leader))
+		w := startTimedWriters(t, member.AllExcept(members, leader))
 		w.await(100)
 		leader.Signal(syscall.SIGKILL)
 		w.await(100)
@@ -58,7 +58,7 @@ var slowElectionFlags = []string{"--election-timeout=10000"}
 
 func termOf(t *testing.T, m *member.Member) uint64 {
 	t.Helper()
-	s, err := member.Connect(t, m).Status(member.Timeout(t, member.RequestTimeout), m.ClientAddr)
+	s, err := member.Connect(t, m).Status(member.ContextWithTimeout(t, member.RequestTimeout), m.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,25 +20,25 @@ const farBehindWriters = 64
 // while writes continue, even if it is killed during the transfer.
 func TestFaultsFarBehind(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		// These are the defaults for a million revisions, scaled down.
 		members := member.NewCluster(t, engine, 3, "--heartbeat-interval=50", "--election-timeout=500",
 			fmt.Sprintf("--snapshot-count=%d", *faultRevisions/100), fmt.Sprintf("--snapshot-catchup-entries=%d", *faultRevisions/200))
 		member.StartAll(members)
-		late := member.Others(members, member.Leader(t, members))[0]
-		rest := member.Others(members, late)
+		late := member.AllExcept(members, member.Leader(t, members))[0]
+		rest := member.AllExcept(members, late)
 		h := startHistory(t, 4, members...)
 		h.awaitProgress(20)
 		late.Kill()
-		l := member.StartLoad(member.Connect(t, rest...), farBehindWriters)
+		l := member.StartWriteLoad(member.Connect(t, rest...), farBehindWriters)
 		defer l.Stop()
 		behind, filled := fallBehind(t, h, late, rest)
-		writes, received, back := l.Writes.Load(), strings.Count(late.Output.String(), "snapshot received"), time.Now()
+		writes, received, back := l.AckedWriteCount.Load(), strings.Count(late.Output.String(), "snapshot received"), time.Now()
 		late.Start()
 		c := member.Connect(t, late)
 		member.Eventually(t, 10*time.Minute, func() error { return linearizableRead(c) })
 		took := time.Since(back)
-		writes = l.Writes.Load() - writes
+		writes = l.AckedWriteCount.Load() - writes
 		h.nextRound()
 		h.awaitProgress(50)
 		// At most one more snapshot is needed: during the transfer, the peers retain the entries that follow
@@ -47,12 +47,12 @@ func TestFaultsFarBehind(t *testing.T) {
 			t.Errorf("it needed %d snapshots", received)
 		}
 		l.Stop()
-		if n := l.Failed.Load(); n > 0 {
+		if n := l.FailedWriteCount.Load(); n > 0 {
 			t.Errorf("%d writes failed", n)
 		}
 		l.Verify(t, member.Connect(t, late))
 		h.verify(members...)
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 		t.Logf("%s: %d revisions behind (written in %s), serves %s after its start, while %d writes were answered",
 			engine, behind, filled.Round(time.Second), took.Round(time.Millisecond), writes)
 		if writes == 0 {
@@ -84,7 +84,7 @@ func fallBehind(t *testing.T, h *history, late *member.Member, rest []*member.Me
 
 func revision(t *testing.T, m *member.Member) int64 {
 	t.Helper()
-	s, err := member.Connect(t, m).Status(member.Timeout(t, member.RequestTimeout), m.ClientAddr)
+	s, err := member.Connect(t, m).Status(member.ContextWithTimeout(t, member.RequestTimeout), m.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func waitRevisions(t *testing.T, h *history, m *member.Member, from, ahead int64
 		behind = revision(t, m) - from
 		if !compacted && behind >= ahead/2 {
 			compacted = true
-			if _, err := member.Connect(t, m).Compact(member.Timeout(t, member.RequestTimeout), from+behind); err != nil {
+			if _, err := member.Connect(t, m).Compact(member.ContextWithTimeout(t, member.RequestTimeout), from+behind); err != nil {
 				t.Fatal(err)
 			}
 		}

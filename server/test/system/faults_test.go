@@ -24,7 +24,7 @@ var faultFlags = []string{"--snapshot-count=200", "--snapshot-catchup-entries=10
 // linearizable, and all members must end with the same data.
 func TestFaultsKill(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		member.StartAll(members)
 		h := startHistory(t, 8, members...)
@@ -43,7 +43,7 @@ func TestFaultsKill(t *testing.T) {
 		}
 		h.awaitProgress(30)
 		h.verify(members...)
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 		t.Logf("%s: %d cycles, %d kills, %d calls answered, %d of unknown outcome, none lost, in %s",
 			engine, *faultCycles, kills, h.acked.Load(), h.unknown.Load(), time.Since(began).Round(time.Second))
 	})
@@ -80,7 +80,7 @@ func (h *history) hasFailed() bool {
 // A five-member cluster stays linearizable while any two members are down, one by SIGKILL and one by SIGSTOP.
 func TestFaultsFiveMembers(t *testing.T) {
 	t.Parallel()
-	engine := member.Engines()[0]
+	engine := member.StorageEngines()[0]
 	members := member.NewCluster(t, engine, 5, faultFlags...)
 	member.StartAll(members)
 	h := startHistory(t, 8, members...)
@@ -104,13 +104,13 @@ func TestFaultsFiveMembers(t *testing.T) {
 	}
 	h.awaitProgress(50)
 	h.verify(members...)
-	member.CheckHashes(t, members)
+	member.RequireEqualKVHashes(t, members)
 }
 
 // A leader that is paused for longer than an election timeout serves no stale reads when it resumes.
 func TestFaultsPausedLeader(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		member.StartAll(members)
 		h := startHistory(t, 6, members...)
@@ -118,7 +118,7 @@ func TestFaultsPausedLeader(t *testing.T) {
 		for range max(1, *faultCycles/16) {
 			old := member.Leader(t, members)
 			old.Signal(syscall.SIGSTOP)
-			member.Leader(t, member.Others(members, old))
+			member.Leader(t, member.AllExcept(members, old))
 			h.awaitProgress(30)
 			// The first requests reach the old leader before it learns of the new one.
 			h.nextRound()
@@ -127,6 +127,6 @@ func TestFaultsPausedLeader(t *testing.T) {
 			member.StartAll(members)
 		}
 		h.verify(members...)
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 	})
 }

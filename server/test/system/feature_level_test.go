@@ -21,7 +21,7 @@ func TestFinishUpgrade(t *testing.T) {
 	if *olderBinary == "" {
 		t.Skip("requires the server binary of an older version (-upgrade.from); make upgrade-test builds one")
 	}
-	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
+	members := member.NewCluster(t, member.StorageEngines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
 	for _, m := range members[:2] {
 		m.Binary = *olderBinary
 	}
@@ -30,7 +30,7 @@ func TestFinishUpgrade(t *testing.T) {
 	c := member.Connect(t, members...)
 	put := func() {
 		t.Helper()
-		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), "a", "1"); err != nil {
+		if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), "a", "1"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -65,27 +65,27 @@ func TestFinishUpgrade(t *testing.T) {
 
 	old := members[0]
 	restart(old, *olderBinary)
-	if code := old.ExitCode(member.StartTimeout); code != exit.VersionTooOld {
-		t.Errorf("an older version on a member's data ends with %d:\n%s", code, member.Tail(old.Output.String(), 3))
+	if code := old.WaitForExitCode(member.StartTimeout); code != exit.VersionTooOld {
+		t.Errorf("an older version on a member's data ends with %d:\n%s", code, member.LastLines(old.Output.String(), 3))
 	}
 	old.Binary = ""
 	old.Start()
 	old.WaitServing()
 
-	joiner := member.NewJoiner(t, "joiner", old.Engine, members)
+	joiner := member.NewJoiningMember(t, "joiner", old.Engine, members)
 	joiner.Binary = *olderBinary
 	member.AddLearner(t, c, joiner)
 	joiner.Start()
-	if code := joiner.ExitCode(member.StartTimeout); code == 0 || !strings.Contains(joiner.Output.String(), "run a newer version of MetaStore") {
-		t.Errorf("an older version that joins ends with %d:\n%s", code, member.Tail(joiner.Output.String(), 3))
+	if code := joiner.WaitForExitCode(member.StartTimeout); code == 0 || !strings.Contains(joiner.Output.String(), "run a newer version of MetaStore") {
+		t.Errorf("an older version that joins ends with %d:\n%s", code, member.LastLines(joiner.Output.String(), 3))
 	}
 	joiner.Binary = ""
 	joiner.Start()
 	member.Eventually(t, member.StartTimeout, func() error {
-		_, err := member.Connect(t, joiner).Get(member.Timeout(t, member.RequestTimeout), "a", clientv3.WithSerializable())
+		_, err := member.Connect(t, joiner).Get(member.ContextWithTimeout(t, member.RequestTimeout), "a", clientv3.WithSerializable())
 		return err
 	})
-	member.CheckHashes(t, members)
+	member.RequireEqualKVHashes(t, members)
 }
 
 // upgradeCommand runs "metastore upgrade" with runCLI.

@@ -17,10 +17,10 @@ import (
 // three members.
 func TestForceNewCluster(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--bcrypt-cost=4")
 		c := member.Connect(t, members...)
-		ctx := member.Timeout(t, time.Minute)
+		ctx := member.ContextWithTimeout(t, time.Minute)
 		lease, err := c.Grant(ctx, 3600)
 		if err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestForceNewCluster(t *testing.T) {
 		}
 		// Start twice, because the flag may be left in place by mistake.
 		for range 2 {
-			self.StartArgs(append(self.Args(), "--force-new-cluster"))
+			self.StartWithArgs(append(self.Args(), "--force-new-cluster"))
 			waitRootLogin(self)
 			forced()
 			self.Kill()
@@ -69,11 +69,11 @@ func TestForceNewCluster(t *testing.T) {
 		self.Start()
 		waitRootLogin(self)
 		forced()
-		if engine == member.Engines()[0] {
+		if engine == member.StorageEngines()[0] {
 			// --force-new-cluster-once removes the other members only the first time that it is given a
 			// value.
 			self.Kill()
-			self.StartArgs(append(self.Args(), "--force-new-cluster-once=one"))
+			self.StartWithArgs(append(self.Args(), "--force-new-cluster-once=one"))
 			waitRootLogin(self)
 			forced()
 			regrow(t, self, members[1])
@@ -86,9 +86,9 @@ func TestForceNewCluster(t *testing.T) {
 func expectMembersAfterForce(t *testing.T, self *member.Member, word string, want int) {
 	t.Helper()
 	self.Kill()
-	self.StartArgs(append(self.Args(), "--force-new-cluster-once="+word))
+	self.StartWithArgs(append(self.Args(), "--force-new-cluster-once="+word))
 	waitRootLogin(self)
-	list, err := member.ConnectAs(t, "root", "top", self).MemberList(member.Timeout(t, time.Minute))
+	list, err := member.ConnectAs(t, "root", "top", self).MemberList(member.ContextWithTimeout(t, time.Minute))
 	if err != nil || len(list.Members) != want {
 		t.Fatalf("started with the word %s: %v, %v", word, list, err)
 	}
@@ -101,7 +101,7 @@ func regrow(t *testing.T, self, old *member.Member) {
 	root := member.ConnectAs(t, "root", "top", self)
 	grown := []*member.Member{self}
 	for _, name := range []string{"n1", "n2"} {
-		m := member.NewJoiner(t, name, self.Engine, grown)
+		m := member.NewJoiningMember(t, name, self.Engine, grown)
 		id := member.AddLearner(t, root, m)
 		m.Start()
 		member.Promote(t, root, id)
@@ -109,14 +109,14 @@ func regrow(t *testing.T, self, old *member.Member) {
 		grown = append(grown, m)
 	}
 	for _, m := range grown {
-		r, err := member.ConnectAs(t, "root", "top", m).Get(member.Timeout(t, time.Minute), "k", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		r, err := member.ConnectAs(t, "root", "top", m).Get(member.ContextWithTimeout(t, time.Minute), "k", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil || r.Count != 50 {
 			t.Errorf("%s has %v, %v", m.Name, r, err)
 		}
 	}
 	old.Start()
-	if code := old.ExitCode(30 * time.Second); code != exit.MemberRemoved {
-		t.Errorf("a member of the lost cluster ends with %d:\n%s", code, member.Tail(old.Output.String(), 10))
+	if code := old.WaitForExitCode(30 * time.Second); code != exit.MemberRemoved {
+		t.Errorf("a member of the lost cluster ends with %d:\n%s", code, member.LastLines(old.Output.String(), 10))
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // acknowledged write. After its restart, the member leads a group again.
 func TestGroupLeaderKilled(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := startWithGroups(t, engine)
 		for _, group := range []uint32{1, 3} { // The first group also stores the membership and the catalog.
 			loseLeaderOf(t, members, group, syscall.SIGKILL, 300)
@@ -25,7 +25,7 @@ func TestGroupLeaderKilled(t *testing.T) {
 // leadership to that member.
 func TestGroupLeaderPaused(t *testing.T) {
 	t.Parallel()
-	loseLeaderOf(t, startWithGroups(t, member.Engines()[0]), 1, syscall.SIGSTOP, 600)
+	loseLeaderOf(t, startWithGroups(t, member.StorageEngines()[0]), 1, syscall.SIGSTOP, 600)
 }
 
 // schedulingSlack is the extra put latency that is tolerated on a busy machine. An outage of one election
@@ -37,7 +37,7 @@ const schedulingSlack = 250 * time.Millisecond
 func loseLeaderOf(t *testing.T, members []*member.Member, group uint32, signal syscall.Signal, n int) {
 	t.Helper()
 	leader, prefix := awaitBalancedLeaders(t, members)[group], fmt.Sprintf("lost-%d/", group)
-	rest := member.Others(members, leader)
+	rest := member.AllExcept(members, leader)
 	clients := map[uint32]*openLoopWriter{}
 	for i, g := range groupIDs {
 		clients[g] = startOpenLoopWriter(t, rest[i%len(rest)], keyspaceIn(g), prefix)

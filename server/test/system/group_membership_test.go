@@ -17,7 +17,7 @@ import (
 // member that is down. The clients of all groups continue throughout.
 func TestMembershipChangesWithThreeGroups(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := startWithGroups(t, engine)
 		stays := members[0]
 		c := member.Connect(t, stays)
@@ -32,10 +32,10 @@ func TestMembershipChangesWithThreeGroups(t *testing.T) {
 			}
 		}
 
-		joins := member.NewJoiner(t, "joins", engine, members)
+		joins := member.NewJoiningMember(t, "joins", engine, members)
 		joins.Flags = stays.Flags
 		id := member.AddLearner(t, c, joins)
-		if _, err := c.MemberPromote(member.Timeout(t, member.RequestTimeout), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+		if _, err := c.MemberPromote(member.ContextWithTimeout(t, member.RequestTimeout), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Errorf("promoting a learner that never started: %v", err)
 		}
 		joins.Start()
@@ -85,13 +85,13 @@ func TestMembershipChangesWithThreeGroups(t *testing.T) {
 func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	member.Eventually(t, member.StartTimeout, func() error {
-		_, err := c.MemberRemove(member.Timeout(t, member.RequestTimeout), id)
+		_, err := c.MemberRemove(member.ContextWithTimeout(t, member.RequestTimeout), id)
 		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
 			t.Fatal(err)
 		}
 		return err
 	})
-	list, err := c.MemberList(member.Timeout(t, member.RequestTimeout))
+	list, err := c.MemberList(member.ContextWithTimeout(t, member.RequestTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
 // checkExitsAsRemoved checks that a member exits because it was removed.
 func checkExitsAsRemoved(t *testing.T, m *member.Member) {
 	t.Helper()
-	if code := m.ExitCode(member.StartTimeout); code != exit.MemberRemoved {
+	if code := m.WaitForExitCode(member.StartTimeout); code != exit.MemberRemoved {
 		t.Fatalf("the removed member %s ended with code %d", m.Name, code)
 	}
 }
@@ -113,7 +113,7 @@ func checkExitsAsRemoved(t *testing.T, m *member.Member) {
 // checkKeyspaceHashes checks that a keyspace has the same hash on all members.
 func checkKeyspaceHashes(t *testing.T, members []*member.Member, keyspace string) {
 	t.Helper()
-	ctx := member.Timeout(t, member.RequestTimeout)
+	ctx := member.ContextWithTimeout(t, member.RequestTimeout)
 	want := ""
 	for _, m := range members {
 		url := keyspaceURL(t, m, keyspace)

@@ -39,7 +39,7 @@ func createKeyspaceIn(t *testing.T, m *member.Member, group uint32) {
 	t.Helper()
 	c, name := metastorepb.NewKeyspacesClient(member.Connect(t, m).ActiveConnection()), keyspaceIn(group)
 	member.Eventually(t, member.StartTimeout, func() error {
-		r, err := c.Create(member.Timeout(t, member.RequestTimeout), &metastorepb.KeyspaceCreateRequest{Name: name})
+		r, err := c.Create(member.ContextWithTimeout(t, member.RequestTimeout), &metastorepb.KeyspaceCreateRequest{Name: name})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func groupLeaders(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
 	t.Helper()
 	c := member.Connect(t, m)
 	defer c.Close()
-	r, err := metastorepb.NewGroupsClient(c.ActiveConnection()).List(member.Timeout(t, 5*time.Second), &metastorepb.GroupListRequest{})
+	r, err := metastorepb.NewGroupsClient(c.ActiveConnection()).List(member.ContextWithTimeout(t, 5*time.Second), &metastorepb.GroupListRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +193,7 @@ func (s *openLoopWriter) p95After(t *testing.T, from time.Time, n int) time.Dura
 // verify checks that a member has all acknowledged puts.
 func (s *openLoopWriter) verify(t *testing.T, m *member.Member, keyspace, prefix string) {
 	t.Helper()
-	r, err := connectVia(t, keyspaceURL(t, m, keyspace), m.ClientAddr).Get(member.Timeout(t, member.RequestTimeout), prefix, clientv3.WithPrefix())
+	r, err := connectVia(t, keyspaceURL(t, m, keyspace), m.ClientAddr).Get(member.ContextWithTimeout(t, member.RequestTimeout), prefix, clientv3.WithPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}

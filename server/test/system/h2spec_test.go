@@ -29,8 +29,8 @@ var casesNeedingActiveRequest = []string{
 // The client port passes h2spec, the HTTP/2 conformance suite, in strict mode.
 func TestHTTP2Conformance(t *testing.T) {
 	t.Parallel()
-	h2spec := member.Tool(t, "../../../hack/tools", "github.com/summerwind/h2spec/cmd/h2spec")
-	m := member.New(t, "m0", member.Engines()[0])
+	h2spec := member.HelperBinaryPath(t, "../../../hack/tools", "github.com/summerwind/h2spec/cmd/h2spec")
+	m := member.New(t, "m0", member.StorageEngines()[0])
 	secure := freeport.On("127.0.0.1")
 	m.Flags = []string{"--auto-tls", "--max-concurrent-streams=100", "--listen-client-urls=" + m.ClientURL() + ",https://" + secure}
 	m.Start()
@@ -45,7 +45,7 @@ func TestHTTP2Conformance(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.CommandContext(member.Timeout(t, 5*time.Minute), h2spec, append(c.flags, "--strict", "--path=/version", "--port="+port)...)
+		cmd := exec.CommandContext(member.ContextWithTimeout(t, 5*time.Minute), h2spec, append(c.flags, "--strict", "--path=/version", "--port="+port)...)
 		out, _ := cmd.CombinedOutput() // The output lists the failures.
 		if !regexp.MustCompile(`(?m)^1\d\d tests, 1\d\d passed, ` + c.skipped + ` skipped, \d+ failed$`).Match(out) {
 			t.Errorf("%v: it did not come to its end:\n%s", c.flags, out)

@@ -316,7 +316,7 @@ func (h *history) verify(members ...*member.Member) {
 		h.t.Fatal(h.failed)
 	}
 	for _, m := range members {
-		r, err := member.Connect(h.t, m).Get(member.Timeout(h.t, time.Minute), "h/", clientv3.WithPrefix())
+		r, err := member.Connect(h.t, m).Get(member.ContextWithTimeout(h.t, time.Minute), "h/", clientv3.WithPrefix())
 		if err != nil {
 			h.t.Fatal(err)
 		}

@@ -29,7 +29,7 @@ func readKeyspaceName(ctx context.Context, c *clientv3.Client) (string, error) {
 // putKeyspaceNames stores each keyspace's name in that keyspace, under the key "name".
 func putKeyspaceNames(t *testing.T, m *member.Member) {
 	t.Helper()
-	ctx := member.Timeout(t, member.RequestTimeout)
+	ctx := member.ContextWithTimeout(t, member.RequestTimeout)
 	if _, err := member.Connect(t, m).Put(ctx, "name", "default"); err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func putKeyspaceNames(t *testing.T, m *member.Member) {
 // gateway forwards traffic unchanged, so the client's host name selects the keyspace.
 func TestKeyspacesThroughProxies(t *testing.T) {
 	t.Parallel()
-	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
+	m := startWithKeyspaces(t, member.StorageEngines()[0], keyspaceNames...)
 	putKeyspaceNames(t, m)
 	_, port, _ := net.SplitHostPort(m.ClientAddr)
 	for _, c := range []struct {

@@ -96,7 +96,7 @@ func startWithHostsFile(t *testing.T, keyspaces []string, binary string, args ..
 		_ = cmd.Process.Kill() // The process may have already exited.
 		<-done
 		if t.Failed() {
-			t.Logf("output of %s:\n%s", filepath.Base(binary), member.Tail(out.String(), 40))
+			t.Logf("output of %s:\n%s", filepath.Base(binary), member.LastLines(out.String(), 40))
 		}
 	})
 	return done

@@ -30,7 +30,7 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 	if _, err := os.Stat(binary); err != nil || !filepath.IsAbs(binary) {
 		t.Skip("KUBEBUILDER_ASSETS is not a directory with a kube-apiserver; `make kube-assets` builds one")
 	}
-	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
+	m := startWithKeyspaces(t, member.StorageEngines()[0], keyspaceNames...)
 	servers := map[string]*kubeAPIServer{}
 	for _, name := range keyspaceNames {
 		servers[name] = startKubeAPIServer(t, binary, keyspaceURL(t, m, name))
@@ -58,7 +58,7 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 		}
 	}
 	// Nothing was written to the default keyspace.
-	if r, err := member.Connect(t, m).Get(member.Timeout(t, member.RequestTimeout), "/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
+	if r, err := member.Connect(t, m).Get(member.ContextWithTimeout(t, member.RequestTimeout), "/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
 		t.Errorf("the default keyspace has %v, %v", r, err)
 	}
 }

@@ -25,7 +25,7 @@ var largeKeys = flag.Int("large.keys", 20_000, "number of keys (32-byte keys, 25
 // TestLarge loads many keys into a member with little memory, overwrites a tenth of them, compacts, reads
 // random keys, scans all keys, and restarts the member.
 func TestLarge(t *testing.T) {
-	for _, engine := range member.Engines() { // Run sequentially, because the test measures performance.
+	for _, engine := range member.StorageEngines() { // Run sequentially, because the test measures performance.
 		t.Run(engine, func(t *testing.T) { testLarge(t, engine) })
 	}
 }
@@ -35,7 +35,7 @@ func testLarge(t *testing.T, engine string) {
 	m := member.NewCluster(t, engine, 1, "--quota-backend-bytes=17179869184")[0]
 	limitMemory(t, m, engine)
 	startAndWait(t, m)
-	ctx := member.Timeout(t, time.Hour)
+	ctx := member.ContextWithTimeout(t, time.Hour)
 	c := member.Connect(t, m)
 
 	load := runBench(t, "get", m, fmt.Sprint("--key-space=", *largeKeys), "--count=200000", "--duration=10m", "--connections=8")
@@ -85,7 +85,7 @@ func testLarge(t *testing.T, engine string) {
 func startAndWait(t *testing.T, m *member.Member) {
 	t.Helper()
 	m.Start()
-	m.WaitServingFor(10 * time.Minute) // Loading very many keys is slow.
+	m.WaitServingWithTimeout(10 * time.Minute) // Loading very many keys is slow.
 }
 
 // checkPeakMemory checks that a member's peak RSS is within its memory limit.

@@ -14,12 +14,12 @@ import (
 // connection is restored, those writes must not overwrite newer ones.
 func TestFaultsNoLateWrites(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		l := connectByRelays(t, members)
 		member.StartAll(members)
 		leader := member.Leader(t, members)
-		rest := member.Others(members, leader)
+		rest := member.AllExcept(members, leader)
 		apart, other := rest[0], rest[1]
 		at, elsewhere := member.Connect(t, apart), member.Connect(t, other)
 		places := map[*member.Member]int{}
@@ -46,18 +46,18 @@ func TestFaultsNoLateWrites(t *testing.T) {
 		failing()
 		patient := make(chan error, 1) // This write is queued behind the one that failed.
 		go func() {
-			_, err := at.Put(member.Timeout(t, member.RequestTimeout), "other", "")
+			_, err := at.Put(member.ContextWithTimeout(t, member.RequestTimeout), "other", "")
 			patient <- err
 		}()
 		failing()
-		if _, err := elsewhere.Put(member.Timeout(t, member.RequestTimeout), "k", "new"); err != nil {
+		if _, err := elsewhere.Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", "new"); err != nil {
 			t.Fatal(err)
 		}
 		l.heal()
 		if err := <-patient; err != nil {
 			t.Logf("the write that waited: %v", err)
 		}
-		r, err := elsewhere.Get(member.Timeout(t, member.RequestTimeout), "k")
+		r, err := elsewhere.Get(member.ContextWithTimeout(t, member.RequestTimeout), "k")
 		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "new" {
 			t.Errorf("the newest write is gone: %v, %v", r, err)
 		}

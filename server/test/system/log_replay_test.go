@@ -20,7 +20,7 @@ import (
 // as a new one.
 func TestNoStaleMemberListAfterRestart(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 2, "--snapshot-count=1000000000")
+	members := member.NewCluster(t, member.StorageEngines()[0], 2, "--snapshot-count=1000000000")
 	member.StartAll(members)
 	c := member.Connect(t, members...)
 	var writing sync.WaitGroup
@@ -31,7 +31,7 @@ func TestNoStaleMemberListAfterRestart(t *testing.T) {
 				for k := range 100 {
 					puts = append(puts, clientv3.OpPut(fmt.Sprintf("%d/%d/%d", i, n, k), strings.Repeat("x", 50)))
 				}
-				if _, err := c.Txn(member.Timeout(t, member.RequestTimeout)).Then(puts...).Commit(); err != nil {
+				if _, err := c.Txn(member.ContextWithTimeout(t, member.RequestTimeout)).Then(puts...).Commit(); err != nil {
 					t.Error(err)
 					return
 				}

@@ -20,16 +20,16 @@ import (
 // others continue.
 func TestGrowAndShrink(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 1)
 		c := member.Connect(t, members...)
-		l := member.StartLoad(c, 2)
+		l := member.StartWriteLoad(c, 2)
 		defer l.Stop()
 		ids := map[*member.Member]uint64{}
 		for _, name := range []string{"m1", "m2"} {
-			m := member.NewJoiner(t, name, engine, members)
+			m := member.NewJoiningMember(t, name, engine, members)
 			id := member.AddLearner(t, c, m)
-			if _, err := c.MemberPromote(member.Timeout(t, 10*time.Second), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+			if _, err := c.MemberPromote(member.ContextWithTimeout(t, 10*time.Second), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 				t.Fatalf("promoting a learner that never started: %v", err)
 			}
 			m.Start()
@@ -38,7 +38,7 @@ func TestGrowAndShrink(t *testing.T) {
 			m.WaitServing()
 			ids[m] = id
 		}
-		list, err := c.MemberList(member.Timeout(t, 10*time.Second))
+		list, err := c.MemberList(member.ContextWithTimeout(t, 10*time.Second))
 		if err != nil || len(list.Members) != 3 {
 			t.Fatalf("members %v, %v", list, err)
 		}
@@ -49,26 +49,26 @@ func TestGrowAndShrink(t *testing.T) {
 		}
 		gone := members[2]
 		member.Eventually(t, 30*time.Second, func() error {
-			_, err := c.MemberRemove(member.Timeout(t, 10*time.Second), ids[gone])
+			_, err := c.MemberRemove(member.ContextWithTimeout(t, 10*time.Second), ids[gone])
 			if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
 				t.Fatal(err)
 			}
 			return err
 		})
-		if code := gone.ExitCode(10 * time.Second); code != exit.MemberRemoved {
+		if code := gone.WaitForExitCode(10 * time.Second); code != exit.MemberRemoved {
 			t.Fatalf("the removed member ended with code %d", code)
 		}
 		// The removed member must not be able to rejoin.
 		gone.Start()
-		if code := gone.ExitCode(20 * time.Second); code != exit.MemberRemoved {
-			t.Fatalf("the removed member, started again, ended with code %d:\n%s", code, member.Tail(gone.Output.String(), 5))
+		if code := gone.WaitForExitCode(20 * time.Second); code != exit.MemberRemoved {
+			t.Fatalf("the removed member, started again, ended with code %d:\n%s", code, member.LastLines(gone.Output.String(), 5))
 		}
 		l.Stop()
-		if n := l.Failed.Load(); n > 0 {
+		if n := l.FailedWriteCount.Load(); n > 0 {
 			t.Errorf("%d writes failed while the membership changed", n)
 		}
 		l.Verify(t, member.Connect(t, members[1]))
-		member.CheckHashes(t, members[:2])
+		member.RequireEqualKVHashes(t, members[:2])
 	})
 }
 
@@ -76,12 +76,12 @@ func TestGrowAndShrink(t *testing.T) {
 // a response, and the next addition is rejected, both before the client times out.
 func TestAddVoterBeforeItStarts(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		c := member.Connect(t, member.StartCluster(t, engine, 1)...)
-		if _, err := c.MemberAdd(member.Timeout(t, 5*time.Second), []string{"http://127.0.0.1:1"}); err != nil {
+		if _, err := c.MemberAdd(member.ContextWithTimeout(t, 5*time.Second), []string{"http://127.0.0.1:1"}); err != nil {
 			t.Fatalf("adding a second member: %v", err)
 		}
-		if _, err := c.MemberAdd(member.Timeout(t, 5*time.Second), []string{"http://127.0.0.1:2"}); !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+		if _, err := c.MemberAdd(member.ContextWithTimeout(t, 5*time.Second), []string{"http://127.0.0.1:2"}); !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Fatalf("adding a third member before the second started: %v", err)
 		}
 	})
@@ -91,11 +91,11 @@ func TestLearnerServesOnlySerializableReads(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, config.EngineMemory, 1)
 	c := member.Connect(t, members...)
-	ctx := member.Timeout(t, 60*time.Second)
+	ctx := member.ContextWithTimeout(t, 60*time.Second)
 	if _, err := c.Put(ctx, "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	m := member.NewJoiner(t, "m1", config.EngineMemory, members)
+	m := member.NewJoiningMember(t, "m1", config.EngineMemory, members)
 	member.AddLearner(t, c, m)
 	m.Start()
 	lc := member.Connect(t, m)
@@ -138,13 +138,13 @@ func TestDataLossIsDetected(t *testing.T) {
 			m := member.Leader(t, members)
 			m.Kill()
 			m.Dir += "-emptied"
-			m.ClusterState = state
+			m.InitialClusterState = state
 			m.Start()
-			if code := m.ExitCode(20 * time.Second); code != exit.DataLost {
+			if code := m.WaitForExitCode(20 * time.Second); code != exit.DataLost {
 				t.Fatalf("it ended with code %d", code)
 			}
 			if !strings.Contains(m.Output.String(), "has started before and its data is gone") {
-				t.Errorf("the reason is not told:\n%s", member.Tail(m.Output.String(), 3))
+				t.Errorf("the reason is not told:\n%s", member.LastLines(m.Output.String(), 3))
 			}
 		})
 	}
@@ -159,20 +159,20 @@ func TestDataLossIsDetectedWithHungPeer(t *testing.T) {
 	lags.Signal(syscall.SIGSTOP)
 	c := member.Connect(t, hangs)
 	member.Eventually(t, 30*time.Second, func() error {
-		return errOnly(c.Put(member.Timeout(t, 5*time.Second), "k", "v"))
+		return errOnly(c.Put(member.ContextWithTimeout(t, 5*time.Second), "k", "v"))
 	})
 	hangs.Signal(syscall.SIGSTOP)
 	empty.Kill()
 	empty.Dir += "-emptied"
 	lags.Signal(syscall.SIGCONT)
 	empty.Start()
-	if code := empty.ExitCode(30 * time.Second); code != exit.DataLost {
+	if code := empty.WaitForExitCode(30 * time.Second); code != exit.DataLost {
 		t.Fatalf("it ended with code %d", code)
 	}
 	hangs.Signal(syscall.SIGCONT)
 	c = member.Connect(t, lags)
 	member.Eventually(t, 30*time.Second, func() error {
-		r, err := c.Get(member.Timeout(t, 5*time.Second), "k")
+		r, err := c.Get(member.ContextWithTimeout(t, 5*time.Second), "k")
 		if err == nil && len(r.Kvs) != 1 {
 			t.Fatal("an acknowledged write is gone")
 		}
@@ -183,12 +183,12 @@ func TestDataLossIsDetectedWithHungPeer(t *testing.T) {
 // The last member of a new cluster may start late, even with high latency between members.
 func TestLateFirstStartWithHighLatency(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=300", "--election-timeout=3000")
+	members := member.NewCluster(t, member.StorageEngines()[0], 3, "--heartbeat-interval=300", "--election-timeout=3000")
 	links := connectByRelays(t, members)
 	links.setFault(3, link{delay: 150 * time.Millisecond}, allLinks)
 	early, late := members[:2], members[2]
 	member.StartAll(early)
-	if _, err := member.Connect(t, early...).Put(member.Timeout(t, member.RequestTimeout), "k", "v"); err != nil {
+	if _, err := member.Connect(t, early...).Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	late.Start()

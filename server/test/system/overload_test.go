@@ -48,7 +48,7 @@ const (
 // TestOverload checks that an overloaded member stays within its memory limit, keeps serving other clients,
 // returns etcd's errors, loses no writes, and keeps its leadership.
 func TestOverload(t *testing.T) {
-	for i, engine := range member.Engines() { // Run sequentially, because the test measures performance.
+	for i, engine := range member.StorageEngines() { // Run sequentially, because the test measures performance.
 		t.Run(engine, func(t *testing.T) {
 			t.Run("members=1", func(t *testing.T) { testOverload(t, engine, 1) })
 			if i == 0 {
@@ -71,7 +71,7 @@ func testOverload(t *testing.T, engine string, n int) {
 		}
 	}
 	lead := member.Leader(t, members)
-	ctx := member.Timeout(t, 10*time.Minute)
+	ctx := member.ContextWithTimeout(t, 10*time.Minute)
 	before, err := member.Connect(t, lead).Status(ctx, lead.ClientAddr)
 	if err != nil {
 		t.Fatal(err)

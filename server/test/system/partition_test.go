@@ -24,7 +24,7 @@ func eachNetwork(t *testing.T, n int, flags []string, test func(c *faultyCluster
 	for _, name := range []string{"relays", "packets"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // These tests mostly wait.
-			c := &faultyCluster{T: t, members: member.NewCluster(t, member.Engines()[0], n, flags...)}
+			c := &faultyCluster{T: t, members: member.NewCluster(t, member.StorageEngines()[0], n, flags...)}
 			c.links = networks[name](t, c.members)
 			member.StartAll(c.members)
 			c.h = startHistoryPerMember(t, 2, c.members...)
@@ -33,7 +33,7 @@ func eachNetwork(t *testing.T, n int, flags []string, test func(c *faultyCluster
 			c.h.awaitProgressAt(5, c.members...)
 			test(c)
 			c.h.verify(c.members...)
-			member.CheckHashes(t, c.members)
+			member.RequireEqualKVHashes(t, c.members)
 		})
 	}
 }
@@ -79,7 +79,7 @@ var cut = link{cut: true}
 // without it.
 func (c *faultyCluster) isolateLeader() {
 	old := member.Leader(c.T, c.members)
-	rest := member.Others(c.members, old)
+	rest := member.AllExcept(c.members, old)
 	c.setFault(cut, linksOf(c.indexOf(old)))
 	member.Leader(c.T, rest)
 	c.checkUnavailable([]*member.Member{old}, rest)
@@ -90,7 +90,7 @@ func (c *faultyCluster) isolateLeader() {
 func (c *faultyCluster) halfIsolateLeader() {
 	for name, half := range map[string]func(int) func(int, int) bool{"leader mute": linksFrom, "leader deaf": linksTo} {
 		old := member.Leader(c.T, c.members)
-		rest := member.Others(c.members, old)
+		rest := member.AllExcept(c.members, old)
 		c.setFault(cut, half(c.indexOf(old)))
 		member.Leader(c.T, rest)
 		c.h.nextRound()
@@ -103,7 +103,7 @@ func (c *faultyCluster) halfIsolateLeader() {
 // clients.
 func (c *faultyCluster) cutOnePair() {
 	old := member.Leader(c.T, c.members)
-	rest := member.Others(c.members, old)
+	rest := member.AllExcept(c.members, old)
 	c.setFault(cut, linksBetween(c.indexOf(old), c.indexOf(rest[0])))
 	c.h.awaitProgressAt(20, rest[1:]...)
 	c.heal("leader and one follower apart")
@@ -158,7 +158,7 @@ func TestFaultsSplit(t *testing.T) {
 	eachNetwork(t, 5, faultFlags, func(c *faultyCluster) {
 		for range partitionRounds() {
 			old := member.Leader(c.T, c.members)
-			rest := member.Others(c.members, old)
+			rest := member.AllExcept(c.members, old)
 			rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 			few, many := []*member.Member{old, rest[0]}, rest[1:]
 			c.setFault(cut, linksAcross(map[int]bool{c.indexOf(few[0]): true, c.indexOf(few[1]): true}))

@@ -20,14 +20,14 @@ import (
 func TestNoStaleRevisionAfterRestart(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
-		member.EachEngine(t, func(t *testing.T, engine string) {
+		member.RunForEachEngine(t, func(t *testing.T, engine string) {
 			members := member.StartCluster(t, engine, size)
 			for round := range 4 {
 				m := members[round%size]
 				c := member.Connect(t, m)
 				var ackedRev int64
 				for i := range 100 {
-					r, err := c.Put(member.Timeout(t, 10*time.Second), "k", fmt.Sprint(i))
+					r, err := c.Put(member.ContextWithTimeout(t, 10*time.Second), "k", fmt.Sprint(i))
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -52,7 +52,7 @@ func TestNoStaleRevisionAfterRestart(t *testing.T) {
 					},
 				} {
 					member.Eventually(t, 30*time.Second, func() error {
-						got, err := revision(member.Timeout(t, time.Second))
+						got, err := revision(member.ContextWithTimeout(t, time.Second))
 						if err == nil && got < ackedRev {
 							t.Fatalf("%s after a kill is of revision %d, and %d was acknowledged before", name, got, ackedRev)
 						}
@@ -68,38 +68,38 @@ func TestNoStaleRevisionAfterRestart(t *testing.T) {
 // its own state does not include the leader.
 func TestRestartWithUnknownLeader(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 3, "--strict-reconfig-check=false")
+	members := member.NewCluster(t, member.StorageEngines()[0], 3, "--strict-reconfig-check=false")
 	member.StartAll(members)
 	stays, goes, away := members[0], members[1], members[2]
 	away.Kill()
 	c := member.Connect(t, stays)
-	comes := member.NewJoiner(t, "comes", member.Engines()[0], members[:2])
+	comes := member.NewJoiningMember(t, "comes", member.StorageEngines()[0], members[:2])
 	id := member.AddLearner(t, c, comes)
 	comes.Start()
 	member.Promote(t, c, id)
-	if _, err := c.MemberRemove(member.Timeout(t, 20*time.Second), member.ID(t, goes)); err != nil {
+	if _, err := c.MemberRemove(member.ContextWithTimeout(t, 20*time.Second), member.ID(t, goes)); err != nil {
 		t.Fatal(err)
 	}
 	goes.Kill()
 	voters := []*member.Member{stays, comes}
 	if leader := member.Leader(t, voters); leader != comes {
-		if _, err := member.Connect(t, leader).MoveLeader(member.Timeout(t, 10*time.Second), id); err != nil {
+		if _, err := member.Connect(t, leader).MoveLeader(member.ContextWithTimeout(t, 10*time.Second), id); err != nil {
 			t.Fatal(err)
 		}
 	}
 	away.Start()
 	away.WaitServing()
-	if _, err := member.Connect(t, away).Put(member.Timeout(t, 5*time.Second), "k", "v"); err != nil {
+	if _, err := member.Connect(t, away).Put(member.ContextWithTimeout(t, 5*time.Second), "k", "v"); err != nil {
 		t.Errorf("a put through the member that is back: %v", err)
 	}
-	member.CheckHashes(t, append(voters, away))
+	member.RequireEqualKVHashes(t, append(voters, away))
 }
 
 // Members that return under a heavy write load need one snapshot each, although far more is written during
 // the transfer than the Raft log normally retains for followers on a volume of that size.
 func TestCatchUpUnderWriteLoad(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		const size, megabytes, slow = 5, 256, 128 << 10
 		catchUpBytes := megabytes << 20 / 32
 		members := member.NewCluster(t, engine, size, "--election-timeout=5000") // A new leader would send another snapshot.
@@ -107,7 +107,7 @@ func TestCatchUpUnderWriteLoad(t *testing.T) {
 		attachVolumes(t, members, megabytes)
 		member.StartAll(members)
 		leader := member.Leader(t, members)
-		others := member.Others(members, leader)
+		others := member.AllExcept(members, leader)
 		away, rest := others[:2], append(others[2:], leader)
 		c := member.Connect(t, rest...)
 		for _, m := range away {
@@ -139,7 +139,7 @@ func TestCatchUpUnderWriteLoad(t *testing.T) {
 				t.Errorf("member %s needed %d snapshots", m.Name, n)
 			}
 		}
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 	})
 }
 
@@ -153,7 +153,7 @@ func writeBytes(t *testing.T, c *clientv3.Client, sizeBytes int) {
 			r, value := rand.NewChaCha8([32]byte{byte(i)}), make([]byte, valueBytes)
 			for n := range sizeBytes / clients / valueBytes {
 				_, _ = r.Read(value) // Read never fails. Random values are incompressible.
-				if _, err := c.Put(member.Timeout(t, member.RequestTimeout), fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
+				if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
 					t.Errorf("put %d of client %d: %v", n, i, err)
 					return
 				}

@@ -42,7 +42,7 @@ const (
 func TestFaultsSlowDisk(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "fsfreeze")
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		volumes := attachVolumes(t, members, 256)
 		for _, v := range volumes {
@@ -57,13 +57,13 @@ func TestFaultsSlowDisk(t *testing.T) {
 			for range max(1, *faultCycles/50) {
 				m := member.Leader(t, members)
 				if who == "a follower" {
-					m = member.Others(members, m)[0]
+					m = member.AllExcept(members, m)[0]
 				}
 				testSlowDisk(t, h, members, m, volumes[slices.Index(members, m)], who)
 			}
 		}
 		h.verify(members...)
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 	})
 }
 
@@ -93,7 +93,7 @@ func keepLease(t *testing.T, members ...*member.Member) (renewed func()) {
 }
 
 func testSlowDisk(t *testing.T, h *history, members []*member.Member, m *member.Member, v *volume, who string) {
-	rest := member.Others(members, m)
+	rest := member.AllExcept(members, m)
 	renewed := keepLease(t, rest...)
 	v.freeze()
 	began := time.Now()
@@ -124,7 +124,7 @@ func testSlowDisk(t *testing.T, h *history, members []*member.Member, m *member.
 func TestFaultsShutdownWithHungDisk(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "fsfreeze")
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		volumes := attachVolumes(t, members, 256)
 		for _, v := range volumes {
@@ -135,20 +135,20 @@ func TestFaultsShutdownWithHungDisk(t *testing.T) {
 		h.timeoutNanos.Store(int64(2 * time.Second))
 		h.awaitProgressAt(20, members...)
 		m := member.Leader(t, members)
-		rest, v := member.Others(members, m), volumes[slices.Index(members, m)]
+		rest, v := member.AllExcept(members, m), volumes[slices.Index(members, m)]
 		v.freeze()
 		m.Signal(syscall.SIGTERM)
 		member.Leader(t, rest)
 		h.nextRound()
 		h.awaitProgressAt(50, rest...)
 		v.thaw()
-		if code := m.ExitCode(member.RequestTimeout); code != 0 {
+		if code := m.WaitForExitCode(member.RequestTimeout); code != 0 {
 			t.Errorf("exit code %d", code)
 		}
 		member.StartAll(members)
 		h.nextRound()
 		h.awaitProgressAt(20, members...)
 		h.verify(members...)
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 	})
 }

@@ -12,25 +12,25 @@ import (
 // new leader would have to send the request again.
 func TestFaultsLargeRequestOnASlowLink(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		const sizeBytes, key = 1 << 20, "large"
 		members := member.NewCluster(t, engine, 3, "--log-level=warn", "--heartbeat-interval=200", "--election-timeout=2000")
 		l := connectByRelays(t, members)
 		member.StartAll(members)
 		leader := member.Leader(t, members)
 		c := member.Connect(t, leader)
-		before, err := c.Status(member.Timeout(t, member.RequestTimeout), leader.ClientAddr)
+		before, err := c.Status(member.ContextWithTimeout(t, member.RequestTimeout), leader.ClientAddr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		l.setFault(len(members), link{rate: sizeBytes / 7}, allLinks)
 		began := time.Now()
-		_, err = c.Put(member.Timeout(t, member.RequestTimeout), key, strings.Repeat("x", sizeBytes))
+		_, err = c.Put(member.ContextWithTimeout(t, member.RequestTimeout), key, strings.Repeat("x", sizeBytes))
 		t.Logf("after %s: %v", time.Since(began), err) // On a busy machine, the client may get a timeout.
-		if r, err := c.Get(member.Timeout(t, member.RequestTimeout), key); err != nil || r.Count != 1 {
+		if r, err := c.Get(member.ContextWithTimeout(t, member.RequestTimeout), key); err != nil || r.Count != 1 {
 			t.Errorf("the request has not taken effect: %v", err)
 		}
-		after, err := c.Status(member.Timeout(t, member.RequestTimeout), leader.ClientAddr)
+		after, err := c.Status(member.ContextWithTimeout(t, member.RequestTimeout), leader.ClientAddr)
 		if err != nil {
 			t.Fatal(err)
 		}

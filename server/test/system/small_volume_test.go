@@ -26,7 +26,7 @@ func TestVolumeRefusesPutsBeforeItIsFull(t *testing.T) {
 	if *faultCycles >= 100 {
 		sizes = []int{256, 512, 1024}
 	}
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		for _, megabytes := range sizes {
 			t.Run(fmt.Sprintf("%dMiB", megabytes), func(t *testing.T) { testSmallVolume(t, engine, megabytes) })
 		}
@@ -85,14 +85,14 @@ type filler struct {
 // output returns the last lines of each member's output.
 func (f *filler) output() (last string) {
 	for _, m := range f.members {
-		last += member.Tail(m.Output.String(), 5)
+		last += member.LastLines(m.Output.String(), 5)
 	}
 	return last
 }
 
 func (f *filler) put(key, value string) {
 	f.t.Helper()
-	if _, err := f.c.Put(member.Timeout(f.t, member.RequestTimeout), key, value); err != nil {
+	if _, err := f.c.Put(member.ContextWithTimeout(f.t, member.RequestTimeout), key, value); err != nil {
 		f.t.Fatalf("put %s: %v\n%s", key, err, f.output())
 	}
 }
@@ -108,7 +108,7 @@ func (f *filler) fill(round int) {
 			r, value := rand.NewChaCha8([32]byte{byte(i), byte(round)}), make([]byte, valueBytes)
 			for n, refused := 0, 0; refused < refusals; n++ {
 				_, _ = r.Read(value) // Read never fails.
-				_, err := f.c.Put(member.Timeout(f.t, member.RequestTimeout), fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
+				_, err := f.c.Put(member.ContextWithTimeout(f.t, member.RequestTimeout), fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
 				switch {
 				case err == nil:
 					f.bytes.Add(valueBytes)
@@ -131,7 +131,7 @@ func (f *filler) fill(round int) {
 // checkNoSpaceMode checks that reads and deletes succeed, and that puts are rejected.
 func (f *filler) checkNoSpaceMode() {
 	f.t.Helper()
-	ctx := member.Timeout(f.t, member.RequestTimeout)
+	ctx := member.ContextWithTimeout(f.t, member.RequestTimeout)
 	if r, err := f.c.Get(ctx, "first"); err != nil || len(r.Kvs) != 1 {
 		f.t.Fatalf("under NOSPACE a read gives %v, %v", r, err)
 	}
@@ -149,7 +149,7 @@ func (f *filler) checkNoSpaceMode() {
 // reclaimSpace deletes most keys, compacts, defragments, and disarms the alarm.
 func (f *filler) reclaimSpace() {
 	f.t.Helper()
-	ctx := member.Timeout(f.t, 2*member.RequestTimeout)
+	ctx := member.ContextWithTimeout(f.t, 2*member.RequestTimeout)
 	for i := range 14 { // 14 of the 16 clients
 		if _, err := f.c.Delete(ctx, fmt.Sprintf("fill/%d/", i), clientv3.WithPrefix()); err != nil {
 			f.t.Fatalf("delete: %v", err)
@@ -177,22 +177,22 @@ func (f *filler) reclaimSpace() {
 // space.
 func TestVolumeTooFullForSnapshot(t *testing.T) {
 	t.Parallel()
-	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
+	members := member.NewCluster(t, member.StorageEngines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
 	attachVolumes(t, members, 256)
 	member.StartAll(members)
 	f := filler{t: t, members: members, c: member.Connect(t, members...)}
 	f.put("first", "1")
 	f.fill(0)
-	away := member.Others(members, member.Leader(t, members))[0]
+	away := member.AllExcept(members, member.Leader(t, members))[0]
 	away.Kill()
-	f.members = member.Others(members, away)
+	f.members = member.AllExcept(members, away)
 	f.c = member.Connect(t, f.members...)
 	f.reclaimSpace()
 	f.fill(1)
 	away.Start()
 	member.Eventually(t, member.StartTimeout, func() error {
 		if !away.Running() {
-			t.Fatalf("the member has stopped:\n%s", member.Tail(away.Output.String(), 5))
+			t.Fatalf("the member has stopped:\n%s", member.LastLines(away.Output.String(), 5))
 		}
 		if !logged("the volume has too little free space for a snapshot", f.members...) {
 			return errors.New("nobody says that there is no room")
@@ -203,5 +203,5 @@ func TestVolumeTooFullForSnapshot(t *testing.T) {
 	c := member.Connect(t, away)
 	member.Eventually(t, member.StartTimeout, func() error { return linearizableRead(c) })
 	f.put("first", "2")
-	member.CheckHashes(t, members)
+	member.RequireEqualKVHashes(t, members)
 }

@@ -34,7 +34,7 @@ func TestRollingUpgrade(t *testing.T) {
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())
 	}
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		t.Logf("-upgrade.seed=%d", seed)
 		u := &mixedCluster{t: t, rng: rand.New(rand.NewPCG(seed, 0)), members: member.NewCluster(t, engine, 3,
 			"--heartbeat-interval=50", "--election-timeout=500", "--snapshot-count=100", "--snapshot-catchup-entries=10")}
@@ -43,7 +43,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		member.StartAll(u.members)
 		u.h = startHistory(t, 4, u.members...)
-		l := member.StartLoad(member.Connect(t, u.members...), 8)
+		l := member.StartWriteLoad(member.Connect(t, u.members...), 8)
 		defer l.Stop()
 
 		order := u.rng.Perm(len(u.members))
@@ -63,8 +63,8 @@ func TestRollingUpgrade(t *testing.T) {
 		l.Stop()
 		l.Verify(t, member.Connect(t, third))
 		u.h.verify(u.members...)
-		member.CheckHashes(t, u.members)
-		alarms, err := member.Connect(t, first).AlarmList(member.Timeout(t, member.RequestTimeout))
+		member.RequireEqualKVHashes(t, u.members)
+		alarms, err := member.Connect(t, first).AlarmList(member.ContextWithTimeout(t, member.RequestTimeout))
 		if err != nil || len(alarms.Alarms) > 0 {
 			t.Errorf("alarms: %v, %v", alarms, err)
 		}
@@ -105,7 +105,7 @@ func (u *mixedCluster) moveLeaderTo(m *member.Member) {
 		if leader == m {
 			return nil
 		}
-		_, err := member.Connect(u.t, leader).MoveLeader(member.Timeout(u.t, member.RequestTimeout), id)
+		_, err := member.Connect(u.t, leader).MoveLeader(member.ContextWithTimeout(u.t, member.RequestTimeout), id)
 		return err
 	})
 }
@@ -116,7 +116,7 @@ func (u *mixedCluster) fallBehind(m *member.Member) {
 	received := func() int { return strings.Count(m.Output.String(), "snapshot received") }
 	for before := received(); received() == before; {
 		m.Kill()
-		rest := member.Others(u.members, m)
+		rest := member.AllExcept(u.members, m)
 		waitRevisions(u.t, u.h, rest[0], revision(u.t, rest[0]), 3000)
 		m.Start()
 		m.WaitServing()

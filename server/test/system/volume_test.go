@@ -140,7 +140,7 @@ func TestVolumeLosesWhatWasNotSynced(t *testing.T) {
 // TestFaultsPowerCut repeatedly cuts the power of one member or of all members.
 func TestFaultsPowerCut(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
+	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		volumes := attachVolumes(t, members, 512)
 		member.StartAll(members)
@@ -166,7 +166,7 @@ func TestFaultsPowerCut(t *testing.T) {
 		}
 		h.awaitProgress(50)
 		h.verify(members...)
-		member.CheckHashes(t, members)
+		member.RequireEqualKVHashes(t, members)
 		t.Logf("%s: %d power cuts, %d calls answered, %d of unknown outcome, none lost", engine, cuts, h.acked.Load(), h.unknown.Load())
 	})
 }
@@ -176,10 +176,10 @@ func TestFaultsPowerCut(t *testing.T) {
 // does.
 func TestFaultsFullVolume(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) { testFullVolume(t, engine, 64<<10) })
+	member.RunForEachEngine(t, func(t *testing.T, engine string) { testFullVolume(t, engine, 64<<10) })
 	t.Run("flush", func(t *testing.T) {
 		t.Parallel()
-		testFullVolume(t, member.Engines()[0], 64)
+		testFullVolume(t, member.StorageEngines()[0], 64)
 	})
 }
 
@@ -198,27 +198,27 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 	}
 	ballast := v.fill()
 	// Keep writing until the member with the full volume needs more space.
-	c := member.Connect(t, member.Others(members, full)...)
+	c := member.Connect(t, member.AllExcept(members, full)...)
 	value := string(bytes.Repeat([]byte("x"), valueBytes))
 	for i := 0; full.Running(); i++ {
-		if _, err := c.Put(member.Timeout(t, member.RequestTimeout), fmt.Sprintf("fill/%d", i%8), value); err != nil {
+		if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), fmt.Sprintf("fill/%d", i%8), value); err != nil {
 			t.Logf("put %d: %v", i, err)
 		}
 		if i > 20_000 {
 			t.Fatal("a member goes on with a full volume")
 		}
 	}
-	if code := full.ExitCode(member.RequestTimeout); code != exit.DiskFull {
+	if code := full.WaitForExitCode(member.RequestTimeout); code != exit.DiskFull {
 		t.Errorf("exit code %d with a full volume, want %d", code, exit.DiskFull)
 	}
 	if out := full.Output.String(); !strings.Contains(strings.ToLower(out), "no space left on device") {
-		t.Errorf("it does not say why it stopped:\n%s", member.Tail(out, 5))
+		t.Errorf("it does not say why it stopped:\n%s", member.LastLines(out, 5))
 	}
 	h.awaitProgress(50) // The other members continue.
 	// While the volume is full, the member fails to start, and does not report corruption.
 	full.Start()
-	if code := full.ExitCode(member.RequestTimeout); code != exit.DiskFull {
-		t.Errorf("exit code %d at a start without room, want %d:\n%s", code, exit.DiskFull, member.Tail(full.Output.String(), 5))
+	if code := full.WaitForExitCode(member.RequestTimeout); code != exit.DiskFull {
+		t.Errorf("exit code %d at a start without room, want %d:\n%s", code, exit.DiskFull, member.LastLines(full.Output.String(), 5))
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
@@ -227,7 +227,7 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 	h.nextRound()
 	h.awaitProgress(50)
 	h.verify(members...)
-	member.CheckHashes(t, members)
+	member.RequireEqualKVHashes(t, members)
 }
 
 // fill fills the volume with a ballast file, and returns its path.

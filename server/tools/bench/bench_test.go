@@ -109,12 +109,12 @@ var shortRuns = []struct {
 
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	testScenarios(t, ClientLean)
+	testScenarios(t, ClientKindLean)
 }
 
 func TestSoakScenariosWithGRPCClient(t *testing.T) {
 	t.Parallel()
-	testScenarios(t, ClientGRPC)
+	testScenarios(t, ClientKindGRPC)
 }
 
 func testScenarios(t *testing.T, client string) {
@@ -155,7 +155,7 @@ func TestDurationLimitsRun(t *testing.T) {
 
 // Requests are sent at fixed intervals. If one is sent late, the delay is included in its latency.
 func TestRate(t *testing.T) {
-	for _, client := range []string{ClientLean, ClientGRPC} {
+	for _, client := range []string{ClientKindLean, ClientKindGRPC} {
 		flags := []string{"--endpoints=" + startMember(t), "--client=" + client, "--count=50"}
 		report, err := runScenario(t, "put", append(flags, "--rate=100", "--in-flight=8")...)
 		if err != nil || report.TotalStats.OperationCount != 50 || report.DurationSeconds < 0.49 {
@@ -224,7 +224,7 @@ func TestHostName(t *testing.T) {
 	if _, err := keyspaces.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: "a"}); err != nil {
 		t.Fatal(err)
 	}
-	for _, client := range []string{ClientLean, ClientGRPC} {
+	for _, client := range []string{ClientKindLean, ClientKindGRPC} {
 		if _, err := runScenario(t, "put", "--endpoints="+addr, "--client="+client, "--count=10", "--host-name=a.stores.test"); err != nil {
 			t.Errorf("%s: %v", client, err)
 		}

@@ -34,21 +34,21 @@ type rpcStream interface {
 }
 
 func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (rpcClient, error) {
-	if c.ClientKind == ClientGRPC {
+	if c.ClientKind == ClientKindGRPC {
 		return dialGRPC(ctx, endpoint, c.KeyspaceHostName, tls)
 	}
 	conn, err := lean.Dial(ctx, endpoint, lean.Options{TLS: tls, Authority: c.KeyspaceHostName})
 	if err != nil {
 		return nil, err
 	}
-	return leanClient{conn}, nil
+	return lightweightGRPCClient{conn}, nil
 }
 
-type leanClient struct{ *lean.Conn }
+type lightweightGRPCClient struct{ *lean.Conn }
 
 // runWorker starts the worker's request loop. It needs no goroutine, because each request is sent from the
 // callback that handles the previous response.
-func (c leanClient) runWorker(s *worker, ended func()) {
+func (c lightweightGRPCClient) runWorker(s *worker, ended func()) {
 	call := &lean.UnaryCall{}
 	next := func() {
 		if !s.prepareNextRequest() {
@@ -57,33 +57,33 @@ func (c leanClient) runWorker(s *worker, ended func()) {
 		}
 		call.Method, call.Request, call.Reply = s.rpcMethod, s.request, s.reply
 		if err := c.StartCall(call); err != nil {
-			s.abortLoop(err)
+			s.abortAllWorkers(err)
 			ended()
 		}
 	}
 	call.OnDone = func(err error) {
 		s.finishRequest(err)
-		s.runWhenScheduled(next)
+		s.runWhenRateLimitAllows(next)
 	}
-	s.runWhenScheduled(next)
+	s.runWhenRateLimitAllows(next)
 }
 
-func (c leanClient) openStream(ctx context.Context, method string) (rpcStream, error) {
-	return &leanStream{c.NewStream(method), ctx}, nil
+func (c lightweightGRPCClient) openStream(ctx context.Context, method string) (rpcStream, error) {
+	return &lightweightGRPCStream{c.NewStream(method), ctx}, nil
 }
 
-// leanStream binds a context to a lean.Stream, as grpc-go's streams do.
-type leanStream struct {
+// lightweightGRPCStream binds a context to a lean.Stream, as grpc-go's streams do.
+type lightweightGRPCStream struct {
 	*lean.Stream
 	ctx context.Context
 }
 
-func (s *leanStream) CloseSend() error {
+func (s *lightweightGRPCStream) CloseSend() error {
 	s.Stream.CloseSend()
 	return nil
 }
 
-func (s *leanStream) Receive(m proto.Message) error { return s.Stream.Receive(s.ctx, m) }
+func (s *lightweightGRPCStream) Receive(m proto.Message) error { return s.Stream.Receive(s.ctx, m) }
 
 // grpcClient is an rpcClient that uses etcd's Go client. Its RPCs pass through the same interceptors as those
 // of clientv3's own methods.

@@ -13,8 +13,8 @@ import (
 
 // Values of Config.ClientKind, which selects the gRPC client that generates the load.
 const (
-	ClientLean = "lean"
-	ClientGRPC = "grpc"
+	ClientKindLean = "lean"
+	ClientKindGRPC = "grpc"
 )
 
 // Config holds the settings of a run. AddFlags sets the defaults, and Validate checks the values.
@@ -41,13 +41,13 @@ type Config struct {
 	DistinctKeyCount int
 	SequentialKeys   bool
 
-	SerializableReads bool
-	KeysPerRange      int
-	CountOnly         bool
-	KeysOnly          bool
-	RangeWholePrefix  bool
-	UseRangeStream    bool
-	ReadPercent       int
+	SerializableReads      bool
+	KeysPerRange           int
+	CountOnly              bool
+	KeysOnly               bool
+	ReadAllKeysUnderPrefix bool
+	UseRangeStream         bool
+	ReadPercent            int
 
 	WatcherCount        int
 	WatchStreamCount    int
@@ -64,7 +64,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 		"distributed round-robin. https:// enables TLS.")
 	fs.StringVar(&c.KeyspaceHostName, "host-name", "", "Host name of the keyspace to benchmark. It is sent as the HTTP/2 "+
 		":authority header; connections still go to --endpoints.")
-	fs.StringVar(&c.ClientKind, "client", ClientLean, "gRPC client implementation: lean (built-in, with low CPU overhead) or grpc (etcd's Go client).")
+	fs.StringVar(&c.ClientKind, "client", ClientKindLean, "gRPC client implementation: lean (built-in, with low CPU overhead) or grpc (etcd's Go client).")
 	fs.IntVar(&c.ConnectionCount, "connections", 1, "Number of connections.")
 	fs.IntVar(&c.InFlightRequests, "in-flight", 64, "Number of concurrent requests, across all connections.")
 	fs.IntVar(&c.RequestsPerSecond, "rate", 0, "Target requests per second, across all connections; 0 is unlimited. If slow responses delay a "+
@@ -100,7 +100,7 @@ func (c *Config) addRangeFlags(fs *pflag.FlagSet) {
 	fs.IntVar(&c.KeysPerRange, "range-size", 1000, "Number of keys per range.")
 	fs.BoolVar(&c.CountOnly, "count-only", false, "Request only the number of keys.")
 	fs.BoolVar(&c.KeysOnly, "keys-only", false, "Request keys without their values.")
-	fs.BoolVar(&c.RangeWholePrefix, "whole-prefix", false, "Request all keys under the prefix, ignoring --range-size.")
+	fs.BoolVar(&c.ReadAllKeysUnderPrefix, "whole-prefix", false, "Request all keys under the prefix, ignoring --range-size.")
 	fs.BoolVar(&c.UseRangeStream, "stream", false, "Use the RangeStream RPC.")
 }
 
@@ -123,7 +123,7 @@ func (c *Config) addLeaseFlags(fs *pflag.FlagSet) {
 	fs.IntVar(&c.LeaseCount, "leases", 1000, "Number of leases.")
 }
 
-func (c *Config) ttlFlagRegistrar(ttl int64) func(fs *pflag.FlagSet) {
+func (c *Config) newAddTTLFlagFunc(ttl int64) func(fs *pflag.FlagSet) {
 	return func(fs *pflag.FlagSet) {
 		fs.Int64Var(&c.LeaseTTLSeconds, "ttl", ttl, "Lease TTL, in seconds.")
 	}
@@ -138,7 +138,7 @@ func invalidFlagError(flag string, value any, allowed string) error {
 // value.
 func (c *Config) Validate() error {
 	rangeSize := c.KeysPerRange
-	if c.RangeWholePrefix { // With --whole-prefix, --range-size is ignored and need not be valid.
+	if c.ReadAllKeysUnderPrefix { // With --whole-prefix, --range-size is ignored and need not be valid.
 		rangeSize = 0
 	}
 	for _, v := range []struct {
@@ -165,8 +165,8 @@ func (c *Config) Validate() error {
 			return invalidFlagError(v.flag, v.value, fmt.Sprintf("%d to %d", v.from, v.to))
 		}
 	}
-	if c.ClientKind != ClientLean && c.ClientKind != ClientGRPC {
-		return invalidFlagError("client", c.ClientKind, ClientLean+" or "+ClientGRPC)
+	if c.ClientKind != ClientKindLean && c.ClientKind != ClientKindGRPC {
+		return invalidFlagError("client", c.ClientKind, ClientKindLean+" or "+ClientKindGRPC)
 	}
 	if c.Duration <= 0 {
 		return invalidFlagError("duration", c.Duration, "a positive duration")

@@ -53,9 +53,9 @@ func (d *dataset) parseKeyIndex(key []byte) (int, bool) {
 	return i, ok && err == nil && i >= 0
 }
 
-// valueForWrite returns the value for the nth write to the key with index i. The caller must not modify the
+// valueForNthWrite returns the value for the nth write to the key with index i. The caller must not modify the
 // result.
-func (d *dataset) valueForWrite(i, n int) []byte {
+func (d *dataset) valueForNthWrite(i, n int) []byte {
 	at := (uint64(i)*0x9E3779B97F4A7C15 + uint64(n)*0xBF58476D1CE4E5B9) >> 52
 	return d.randomValueBytes[at : at+uint64(d.valueSizeBytes)]
 }

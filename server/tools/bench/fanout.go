@@ -14,7 +14,7 @@ func watchScenarios() []Scenario {
 	return []Scenario{
 		{
 			Name: "watch", ShortHelp: "Write keys with many watchers, and measure the latency from each write to its event",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addWatchFlags} },
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addWatchFlags} },
 			newRunner: func(r *benchmarkRun) scenarioRunner {
 				return &watchFanOutScenario{run: r, watches: newWatchStreamSet(r)}
 			},
@@ -78,7 +78,7 @@ func (f *watchFanOutScenario) onEvent(w *watcher, e *mvccpb.Event) error {
 }
 
 func (f *watchFanOutScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
-	err := f.run.runLoop(ctx, f.run.newMeasuredLoop(f, rec), f.run.config.InFlightRequests)
+	err := f.run.runLoop(ctx, f.run.newLatencyRecordingLoop(f, rec), f.run.config.InFlightRequests)
 	if f.run.errorCounter.summaryError() != nil {
 		// A failed write may or may not have produced watch events, so the number of events to wait for is
 		// unknown.
@@ -88,7 +88,7 @@ func (f *watchFanOutScenario) measure(ctx context.Context, rec *latencyRecorder)
 }
 
 func (f *watchFanOutScenario) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
+	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	s.keyIndex, s.opKind = int(s.opSequenceNumber%int64(f.run.config.WatchedKeyCount)), opKindPut
 	s.keyBuf = f.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 	c.request.Key, c.request.Value = s.keyBuf, f.run.dataset.timestampedValue(c.request.Value, s.keyIndex, time.Since(f.startTime))

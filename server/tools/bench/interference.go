@@ -13,14 +13,14 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// interferenceScenarios returns the scenarios that measure how a background task affects write latency. They
+// backgroundTaskScenarios returns the scenarios that measure how a background task affects write latency. They
 // write without the task for the first half of the run, and concurrently with it for the second half.
-func interferenceScenarios() []Scenario {
+func backgroundTaskScenarios() []Scenario {
 	return []Scenario{
 		{
 			Name: "watch-lag", ShortHelp: "Measure write latency with and without a watcher that repeatedly catches up from far behind",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addWatchLagFlags} },
-			newRunner:      func(r *benchmarkRun) scenarioRunner { return &watchLagScenario{run: r} },
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addWatchLagFlags} },
+			newRunner:    func(r *benchmarkRun) scenarioRunner { return &watchLagScenario{run: r} },
 		},
 		{
 			Name: "snapshot", ShortHelp: "Measure write latency with and without continuous snapshots",
@@ -29,20 +29,20 @@ func interferenceScenarios() []Scenario {
 	}
 }
 
-// measureInterference records write latencies under these two operation kinds: with the background task
+// measureBackgroundTaskImpact records write latencies under these two operation kinds: with the background task
 // running, and without it.
 const (
-	opKindPutWithBackground = iota
+	opKindPutDuringBackgroundTask = iota
 	opKindPutBaseline
 )
 
-var interferenceOpKindNames = []string{"put beside", "put alone"}
+var backgroundScenarioOpKindNames = []string{"put beside", "put alone"}
 
-// measureInterference measures write latency twice: first with no other load, and then while the function
+// measureBackgroundTaskImpact measures write latency twice: first with no other load, and then while the function
 // background runs. It stops background by closing quit.
-func (r *benchmarkRun) measureInterference(ctx context.Context, rec *latencyRecorder, name string, background func(quit chan struct{}) error) ([]ScenarioMetric, error) {
+func (r *benchmarkRun) measureBackgroundTaskImpact(ctx context.Context, rec *latencyRecorder, name string, background func(quit chan struct{}) error) ([]ScenarioMetric, error) {
 	half := func(kind int) error {
-		l := r.newMeasuredLoop(putWorkloadWithOpKind{putWorkload{r}, kind}, rec)
+		l := r.newLatencyRecordingLoop(putWorkloadWithOpKind{putWorkload{r}, kind}, rec)
 		l.maxOperations = (r.config.OperationCount + 1) / 2
 		l.deadline = time.Now().Add(r.config.Duration / 2)
 		return r.runLoop(ctx, l, r.config.InFlightRequests)
@@ -53,11 +53,11 @@ func (r *benchmarkRun) measureInterference(ctx context.Context, rec *latencyReco
 	quit := make(chan struct{})
 	ended := make(chan error, 1)
 	go func() { ended <- background(quit) }()
-	err := half(opKindPutWithBackground)
+	err := half(opKindPutDuringBackgroundTask)
 	close(quit)
 	err = errors.Join(err, <-ended)
-	rec.closeInterval()
-	p99, longest := rec.percentileMicros(opKindPutWithBackground, 99), rec.percentileMicros(opKindPutWithBackground, 100)
+	rec.finishReportingInterval()
+	p99, longest := rec.percentileMicros(opKindPutDuringBackgroundTask, 99), rec.percentileMicros(opKindPutDuringBackgroundTask, 100)
 	return []ScenarioMetric{
 		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.percentileMicros(opKindPutBaseline, 99)), "times"},
 		{"longest put beside " + name, longest / 1000, "ms"},
@@ -85,7 +85,7 @@ type snapshotScenario struct {
 }
 
 func (n *snapshotScenario) operationKinds() ([]string, int) {
-	return interferenceOpKindNames, len(interferenceOpKindNames)
+	return backgroundScenarioOpKindNames, len(backgroundScenarioOpKindNames)
 }
 
 func (n *snapshotScenario) close() {}
@@ -96,7 +96,7 @@ func (n *snapshotScenario) prepare(ctx context.Context, _ *latencyRecorder) erro
 
 func (n *snapshotScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	var elapsed time.Duration
-	metrics, err := n.run.measureInterference(ctx, rec, "snapshots", func(quit chan struct{}) error {
+	metrics, err := n.run.measureBackgroundTaskImpact(ctx, rec, "snapshots", func(quit chan struct{}) error {
 		start := time.Now()
 		defer func() { elapsed = time.Since(start) }()
 		for {
@@ -148,14 +148,14 @@ func (n *snapshotScenario) readSnapshot(ctx context.Context) error {
 type watchLagScenario struct {
 	run *benchmarkRun
 	// watchStartRev is the revision at which the lagging watcher starts. The watcher has caught up when it
-	// reaches catchUpRev, the last revision written before the measurement.
-	watchStartRev, catchUpRev int64
-	completedReplayCount      int
-	replayedEventCount        int64
+	// reaches catchUpTargetRev, the last revision written before the measurement.
+	watchStartRev, catchUpTargetRev int64
+	completedReplayCount            int
+	replayedEventCount              int64
 }
 
 func (g *watchLagScenario) operationKinds() ([]string, int) {
-	return interferenceOpKindNames, len(interferenceOpKindNames)
+	return backgroundScenarioOpKindNames, len(backgroundScenarioOpKindNames)
 }
 
 func (g *watchLagScenario) close() {}
@@ -171,16 +171,16 @@ func (g *watchLagScenario) prepare(ctx context.Context, _ *latencyRecorder) erro
 	err := errors.Join(g.run.workerClients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &before),
 		g.run.runLoop(ctx, l, max(preloadWorkerCount, c.InFlightRequests)),
 		g.run.workerClients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &after))
-	g.watchStartRev, g.catchUpRev = before.Header.GetRevision()+1, after.Header.GetRevision()
-	if err == nil && g.catchUpRev-g.watchStartRev+1 != int64(c.WatcherLagRevisions) {
-		return newBadResponseError("%d writes created %d revisions; is another client writing?", c.WatcherLagRevisions, g.catchUpRev-g.watchStartRev+1)
+	g.watchStartRev, g.catchUpTargetRev = before.Header.GetRevision()+1, after.Header.GetRevision()
+	if err == nil && g.catchUpTargetRev-g.watchStartRev+1 != int64(c.WatcherLagRevisions) {
+		return newBadResponseError("%d writes created %d revisions; is another client writing?", c.WatcherLagRevisions, g.catchUpTargetRev-g.watchStartRev+1)
 	}
 	return err
 }
 
 func (g *watchLagScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	var elapsed time.Duration
-	metrics, err := g.run.measureInterference(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
+	metrics, err := g.run.measureBackgroundTaskImpact(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
 		start := time.Now()
 		defer func() { elapsed = time.Since(start) }()
 		return g.replayHistory(ctx, quit)
@@ -190,19 +190,19 @@ func (g *watchLagScenario) measure(ctx context.Context, rec *latencyRecorder) ([
 		ScenarioMetric{"whole replays", float64(g.completedReplayCount), ""}), err
 }
 
-// replayHistory repeatedly watches from watchStartRev until the watcher reaches catchUpRev. It stops when quit
+// replayHistory repeatedly watches from watchStartRev until the watcher reaches catchUpTargetRev. It stops when quit
 // is closed.
 func (g *watchLagScenario) replayHistory(ctx context.Context, quit chan struct{}) error {
 	for {
 		w := newWatchStreamSet(g.run)
 		caughtUp := make(chan struct{})
 		w.onEvent = func(_ *watcher, e *mvccpb.Event) error {
-			if e.Kv.ModRevision == g.catchUpRev {
+			if e.Kv.ModRevision == g.catchUpTargetRev {
 				close(caughtUp)
 			}
 			return nil
 		}
-		one := &watcher{expectsEveryRevision: true, lastEventRev: g.watchStartRev - 1, request: &pb.WatchCreateRequest{
+		one := &watcher{expectsOneEventPerRevision: true, lastEventRev: g.watchStartRev - 1, request: &pb.WatchCreateRequest{
 			Key: g.run.dataset.keyPrefix, RangeEnd: g.run.dataset.rangeEnd(), StartRevision: g.watchStartRev,
 		}}
 		if err := w.openStream(ctx, []*watcher{one}); err != nil {

@@ -89,7 +89,7 @@ func (k *kubernetesScenario) prepare(ctx context.Context, _ *latencyRecorder) er
 func (k *kubernetesScenario) close() { k.watches.close() }
 
 func (k *kubernetesScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
-	l := k.run.newMeasuredLoop(k, rec)
+	l := k.run.newLatencyRecordingLoop(k, rec)
 	err := k.run.runLoop(ctx, l, k.run.config.InFlightRequests)
 	if k.run.errorCounter.summaryError() != nil {
 		// A failed write may or may not have produced watch events, so the number of events to wait for is
@@ -106,7 +106,7 @@ func (k *kubernetesScenario) prepareNextRequest(s *worker) bool {
 		k.prepareCreateOrDelete(s)
 	case p < createDeleteOpPercent+getOpPercent:
 		s.opKind = opKindGet
-		k.run.pickExclusiveKey(s, k.objectCount)
+		k.run.pickKeyOwnedByWorker(s, k.objectCount)
 		k.prepareRange(s, &pb.RangeRequest{Key: s.keyBuf})
 	case p < createDeleteOpPercent+getOpPercent+listOpPercent:
 		s.opKind, s.keyIndex = opKindList, s.rng.IntN(k.objectCount)
@@ -116,7 +116,7 @@ func (k *kubernetesScenario) prepareNextRequest(s *worker) bool {
 		k.prepareRange(s, &pb.RangeRequest{Key: k.run.dataset.keyPrefix, RangeEnd: k.run.dataset.appendKey(nil, k.objectCount), CountOnly: true})
 	default:
 		s.opKind = opKindUpdate
-		k.run.pickExclusiveKey(s, k.objectCount)
+		k.run.pickKeyOwnedByWorker(s, k.objectCount)
 		casWorkload{k.run}.prepareCompareAndSwap(s)
 	}
 	return true
@@ -130,7 +130,7 @@ func (k *kubernetesScenario) prepareCreateOrDelete(s *worker) {
 	s.keyIndex = k.objectCount + s.id
 	s.keyBuf = k.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 	revision := k.tempKeyModRevByWorker[s.id]
-	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: k.run.dataset.valueForWrite(s.keyIndex, 0)}}}
+	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: k.run.dataset.valueForNthWrite(s.keyIndex, 0)}}}
 	if s.opKind = opKindCreate; revision > 0 {
 		s.opKind = opKindDelete
 		op = &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: s.keyBuf}}}
@@ -147,7 +147,7 @@ func (k *kubernetesScenario) checkResponse(s *worker) error {
 		k.watches.addExpectedEvents(kubernetesWatcherCount)
 		return nil
 	case opKindCreate, opKindDelete:
-		return k.checkTempKeyResponse(s)
+		return k.checkCreateOrDeleteResponse(s)
 	}
 	reply := s.reply.(*pb.RangeResponse)
 	if err := s.checkHeaderRevision(reply.Header, false); err != nil {
@@ -164,7 +164,7 @@ func (k *kubernetesScenario) checkResponse(s *worker) error {
 	}
 }
 
-func (k *kubernetesScenario) checkTempKeyResponse(s *worker) error {
+func (k *kubernetesScenario) checkCreateOrDeleteResponse(s *worker) error {
 	reply := s.reply.(*pb.TxnResponse)
 	if !reply.Succeeded {
 		return newBadResponseError("compare-and-swap failed on a key that has no other writer")

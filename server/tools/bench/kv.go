@@ -11,14 +11,14 @@ func kvScenarios() []Scenario {
 	return []Scenario{
 		{
 			Name: "put", ShortHelp: "Write keys",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addKeyOrderFlags} },
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addKeyOrderFlags} },
 			newRunner: func(r *benchmarkRun) scenarioRunner {
 				return &closedLoopScenario{run: r, workload: putWorkload{r}, opKindNames: []string{"put"}}
 			},
 		},
 		{
 			Name: "get", ShortHelp: "Read single keys",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) {
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) {
 				return []func(*pflag.FlagSet){c.addKeyOrderFlags, c.addReadFlags}
 			},
 			newRunner: func(r *benchmarkRun) scenarioRunner {
@@ -51,9 +51,9 @@ type rpcMessages[Q, A any] struct {
 	reply   A
 }
 
-// workerMessages returns the request and response messages that the worker reuses for its RPCs, allocating
+// reusableRPCMessages returns the request and response messages that the worker reuses for its RPCs, allocating
 // them on first use.
-func workerMessages[Q, A any](s *worker) *rpcMessages[Q, A] {
+func reusableRPCMessages[Q, A any](s *worker) *rpcMessages[Q, A] {
 	if c, ok := s.workloadState.(*rpcMessages[Q, A]); ok {
 		return c
 	}
@@ -65,9 +65,9 @@ func workerMessages[Q, A any](s *worker) *rpcMessages[Q, A] {
 type putWorkload struct{ run *benchmarkRun }
 
 func (p putWorkload) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
+	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	p.run.pickKey(s)
-	c.request.Key, c.request.Value = s.keyBuf, p.run.dataset.valueForWrite(s.keyIndex, 0)
+	c.request.Key, c.request.Value = s.keyBuf, p.run.dataset.valueForNthWrite(s.keyIndex, 0)
 	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }
@@ -79,7 +79,7 @@ func (p putWorkload) checkResponse(s *worker) error {
 type getWorkload struct{ run *benchmarkRun }
 
 func (g getWorkload) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.RangeRequest, pb.RangeResponse](s)
+	c := reusableRPCMessages[pb.RangeRequest, pb.RangeResponse](s)
 	g.run.pickKey(s)
 	c.request.Key, c.request.Serializable = s.keyBuf, g.run.config.SerializableReads
 	s.rpcMethod, s.request, s.reply = pb.KV_Range_FullMethodName, &c.request, &c.reply
@@ -97,13 +97,13 @@ func (g getWorkload) checkResponse(s *worker) error {
 	if err := verifyBytes("the key", reply.Kvs[0].Key, s.keyBuf); err != nil {
 		return err
 	}
-	return verifyBytes("the value", reply.Kvs[0].Value, g.run.dataset.valueForWrite(s.keyIndex, 0))
+	return verifyBytes("the value", reply.Kvs[0].Value, g.run.dataset.valueForNthWrite(s.keyIndex, 0))
 }
 
 type deleteWorkload struct{ run *benchmarkRun }
 
 func (d deleteWorkload) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.DeleteRangeRequest, pb.DeleteRangeResponse](s)
+	c := reusableRPCMessages[pb.DeleteRangeRequest, pb.DeleteRangeResponse](s)
 	s.keyIndex = int(s.opSequenceNumber)
 	s.keyBuf = d.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 	c.request.Key = s.keyBuf
@@ -148,7 +148,7 @@ func (f preloadWorkload) prepareNextRequest(s *worker) bool {
 	request := &pb.TxnRequest{}
 	first := int(s.opSequenceNumber) * f.keysPerTxn
 	for i := first; i < min(first+f.keysPerTxn, f.keyCount); i++ {
-		put := &pb.PutRequest{Key: f.run.dataset.appendKey(nil, i), Value: f.run.dataset.valueForWrite(i, 0)}
+		put := &pb.PutRequest{Key: f.run.dataset.appendKey(nil, i), Value: f.run.dataset.valueForNthWrite(i, 0)}
 		request.Success = append(request.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	}
 	s.rpcMethod, s.request, s.reply = pb.KV_Txn_FullMethodName, request, &pb.TxnResponse{}

@@ -14,23 +14,23 @@ func leaseScenarios() []Scenario {
 	return []Scenario{
 		{
 			Name: "lease-grant", ShortHelp: "Grant leases",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.ttlFlagRegistrar(60)} },
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.newAddTTLFlagFunc(60)} },
 			newRunner: func(r *benchmarkRun) scenarioRunner {
 				return &closedLoopScenario{run: r, workload: leaseGrantWorkload{run: r, nextTTLSeconds: func() int64 { return r.config.LeaseTTLSeconds }}, opKindNames: []string{"grant"}}
 			},
 		},
 		{
 			Name: "lease-keepalive", ShortHelp: "Send lease keep-alives, on one stream per concurrent request",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) {
-				return []func(*pflag.FlagSet){c.addLeaseFlags, c.ttlFlagRegistrar(3600)}
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) {
+				return []func(*pflag.FlagSet){c.addLeaseFlags, c.newAddTTLFlagFunc(3600)}
 			},
 			newRunner: func(r *benchmarkRun) scenarioRunner { return newLeaseKeepAliveScenario(r) },
 		},
 		{
 			Name: "lease-expiry", ShortHelp: "Expire many leases, each with one key, in the same second during other writes, and measure " +
 				"how late the keys are deleted",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) {
-				return []func(*pflag.FlagSet){c.addLeaseFlags, c.ttlFlagRegistrar(10)}
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) {
+				return []func(*pflag.FlagSet){c.addLeaseFlags, c.newAddTTLFlagFunc(10)}
 			},
 			newRunner: func(r *benchmarkRun) scenarioRunner {
 				return &leaseExpiryScenario{run: r, watches: newWatchStreamSet(r)}
@@ -47,7 +47,7 @@ type leaseGrantWorkload struct {
 }
 
 func (g leaseGrantWorkload) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.LeaseGrantRequest, pb.LeaseGrantResponse](s)
+	c := reusableRPCMessages[pb.LeaseGrantRequest, pb.LeaseGrantResponse](s)
 	c.request.TTL = g.nextTTLSeconds()
 	s.rpcMethod, s.request, s.reply = pb.Lease_LeaseGrant_FullMethodName, &c.request, &c.reply
 	return true
@@ -105,7 +105,7 @@ func (n *leaseKeepAliveScenario) close() {
 }
 
 func (n *leaseKeepAliveScenario) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse](s)
+	c := reusableRPCMessages[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse](s)
 	c.request.ID = n.leaseIDs[s.opSequenceNumber%int64(len(n.leaseIDs))]
 	s.request, s.reply = &c.request, &c.reply
 	return true
@@ -211,7 +211,7 @@ func (x *leaseExpiryScenario) onEvent(_ *watcher, e *mvccpb.Event) error {
 }
 
 func (x *leaseExpiryScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
-	writes, written := x.run.newMeasuredLoop(unleasedPutWorkload{putWorkload{x.run}}, rec), make(chan error, 1)
+	writes, written := x.run.newLatencyRecordingLoop(unleasedPutWorkload{putWorkload{x.run}}, rec), make(chan error, 1)
 	writes.maxOperations, writes.deadline = 0, time.Time{}
 	go func() { written <- x.writeDuringExpiry(ctx, writes) }()
 	err := x.watches.waitForExpectedEvents(ctx, time.Until(x.targetExpiryTime)+time.Second)
@@ -219,7 +219,7 @@ func (x *leaseExpiryScenario) measure(ctx context.Context, rec *latencyRecorder)
 	err = errors.Join(err, <-written)
 	x.watches.close() // Stop the watch goroutine before reading firstDeletedAt and lastDeletedAt, which it writes.
 	elapsed := x.lastDeletedAt.Sub(x.firstDeletedAt)
-	rec.closeInterval()
+	rec.finishReportingInterval()
 	return []ScenarioMetric{
 		{"first to last key", elapsed.Seconds(), "s"},
 		{"keys gone", float64(len(x.leaseIDs)) / max(elapsed.Seconds(), 1e-6), "a second"},
@@ -245,11 +245,11 @@ func (x *leaseExpiryScenario) writeDuringExpiry(ctx context.Context, writes *wor
 type unleasedPutWorkload struct{ putWorkload }
 
 func (b unleasedPutWorkload) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
+	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	first := b.run.config.LeaseCount
 	s.opKind, s.keyIndex = 1, first+int(s.opSequenceNumber)%(b.run.config.DistinctKeyCount-first)
 	s.keyBuf = b.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
-	c.request.Key, c.request.Value = s.keyBuf, b.run.dataset.valueForWrite(s.keyIndex, 0)
+	c.request.Key, c.request.Value = s.keyBuf, b.run.dataset.valueForNthWrite(s.keyIndex, 0)
 	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }
@@ -261,10 +261,10 @@ type leasedPutWorkload struct {
 }
 
 func (a leasedPutWorkload) prepareNextRequest(s *worker) bool {
-	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
+	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	s.keyIndex = int(s.opSequenceNumber)
 	s.keyBuf = a.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
-	c.request.Key, c.request.Value, c.request.Lease = s.keyBuf, a.run.dataset.valueForWrite(s.keyIndex, 0), a.leaseIDs[s.opSequenceNumber]
+	c.request.Key, c.request.Value, c.request.Lease = s.keyBuf, a.run.dataset.valueForNthWrite(s.keyIndex, 0), a.leaseIDs[s.opSequenceNumber]
 	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }

@@ -95,9 +95,9 @@ func (s *worker) finishRequest(err error) {
 	s.loop.finishedOpCount.Add(1)
 }
 
-// abortLoop stops all workers of this worker's loop with err. It is called when the worker's connection
+// abortAllWorkers stops all workers of this worker's loop with err. It is called when the worker's connection
 // accepts no more requests.
-func (s *worker) abortLoop(err error) {
+func (s *worker) abortAllWorkers(err error) {
 	s.loop.abortErr.CompareAndSwap(nil, &err)
 	s.loop.stopped.Store(true)
 }
@@ -142,7 +142,7 @@ func (r *benchmarkRun) runLoop(ctx context.Context, l *workloadLoop, n int) erro
 	if l.pacer != nil {
 		go l.runPacer(done)
 	}
-	r.superviseLoop(ctx, l, done)
+	r.stopLoopOnCancelOrTimeout(ctx, l, done)
 	<-done
 	if err := l.abortErr.Load(); err != nil {
 		return *err
@@ -150,9 +150,9 @@ func (r *benchmarkRun) runLoop(ctx context.Context, l *workloadLoop, n int) erro
 	return ctx.Err()
 }
 
-// superviseLoop stops the workers of l when ctx is canceled, or when no response arrives within
+// stopLoopOnCancelOrTimeout stops the workers of l when ctx is canceled, or when no response arrives within
 // ResponseTimeout. After a timeout it also closes all connections, which fails the pending requests.
-func (r *benchmarkRun) superviseLoop(ctx context.Context, l *workloadLoop, done chan struct{}) {
+func (r *benchmarkRun) stopLoopOnCancelOrTimeout(ctx context.Context, l *workloadLoop, done chan struct{}) {
 	stalled := time.NewTicker(r.config.ResponseTimeout)
 	defer stalled.Stop()
 	before, cancelled := l.finishedOpCount.Load(), ctx.Done()

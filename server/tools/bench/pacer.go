@@ -19,8 +19,8 @@ func newRequestPacer(perSecond, workers int) *requestPacer {
 	return &requestPacer{requestInterval: time.Second / time.Duration(perSecond), idleWorkerCh: make(chan idleWorker, workers)}
 }
 
-// runWhenScheduled calls next when the worker's next request is due, or immediately if there is no rate limit.
-func (s *worker) runWhenScheduled(next func()) {
+// runWhenRateLimitAllows calls next when the worker's next request is due, or immediately if there is no rate limit.
+func (s *worker) runWhenRateLimitAllows(next func()) {
 	if s.loop.pacer == nil {
 		next()
 		return
@@ -32,7 +32,7 @@ func (s *worker) runWhenScheduled(next func()) {
 func (s *worker) waitAndPrepareRequest() bool {
 	if s.loop.pacer != nil {
 		due := make(chan struct{})
-		s.runWhenScheduled(func() { close(due) })
+		s.runWhenRateLimitAllows(func() { close(due) })
 		<-due
 	}
 	return s.prepareNextRequest()

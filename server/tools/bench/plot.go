@@ -12,9 +12,9 @@ import (
 const (
 	plotWidth, plotHeight         = 560, 220
 	plotMarginLeft, plotMarginTop = 80, 50
-	gapBetweenPlots               = 90
+	plotGapPixels                 = 90
 	svgWidth                      = plotMarginLeft + plotWidth + 40
-	svgHeight                     = plotMarginTop + 2*plotHeight + gapBetweenPlots + 50
+	svgHeight                     = plotMarginTop + 2*plotHeight + plotGapPixels + 50
 )
 
 const (
@@ -30,7 +30,7 @@ func (p *Report) WriteSVGPlot(out io.Writer) error {
 	title := fmt.Sprintf("%s: %.0f/s, p50 %s, p99 %s", p.ScenarioName, p.TotalStats.OpsPerSecond, formatMicros(p.TotalStats.P50Micros), formatMicros(p.TotalStats.P99Micros))
 	drawText(&b, plotMarginLeft, 22, "start", title)
 	p.plotPercentiles(&b, plotMarginTop)
-	p.plotTimeSeries(&b, plotMarginTop+plotHeight+gapBetweenPlots)
+	p.plotTimeSeries(&b, plotMarginTop+plotHeight+plotGapPixels)
 	b.WriteString("</svg>\n")
 	_, err := io.WriteString(out, b.String())
 	return err

@@ -12,10 +12,10 @@ import (
 func rangeScenarios() []Scenario {
 	return []Scenario{{
 		Name: "range", ShortHelp: "Read ranges of keys",
-		flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addRangeFlags} },
+		addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addRangeFlags} },
 		newRunner: func(r *benchmarkRun) scenarioRunner {
 			load := rangeWorkload{run: r, keysPerRange: r.config.KeysPerRange}
-			if r.config.RangeWholePrefix {
+			if r.config.ReadAllKeysUnderPrefix {
 				load.keysPerRange = r.config.DistinctKeyCount
 			}
 			s := &closedLoopScenario{run: r, workload: load, opKindNames: []string{"range"}, preloadKeyCount: r.config.DistinctKeyCount}
@@ -34,12 +34,12 @@ type rangeWorkload struct {
 
 func (g rangeWorkload) prepareNextRequest(s *worker) bool {
 	c, d := g.run.config, g.run.dataset
-	q := workerMessages[pb.RangeRequest, pb.RangeResponse](s)
+	q := reusableRPCMessages[pb.RangeRequest, pb.RangeResponse](s)
 	s.keyIndex = s.rng.IntN(c.DistinctKeyCount - g.keysPerRange + 1)
 	s.keyBuf = d.appendKey(s.keyBuf[:0], s.keyIndex)
 	s.rangeEndBuf = d.appendKey(s.rangeEndBuf[:0], s.keyIndex+g.keysPerRange)
 	q.request.Key, q.request.RangeEnd = s.keyBuf, s.rangeEndBuf
-	if c.RangeWholePrefix {
+	if c.ReadAllKeysUnderPrefix {
 		q.request.Key, q.request.RangeEnd = d.keyPrefix, d.rangeEnd()
 	}
 	q.request.Serializable, q.request.CountOnly, q.request.KeysOnly = c.SerializableReads, c.CountOnly, c.KeysOnly
@@ -95,21 +95,21 @@ func (g rangeWorkload) checkResponse(s *worker) error {
 // checkRangeResponse verifies a range response against the keys that were written before the measurement. The
 // response must contain returnedKeys keys, starting at the key with index firstIndex. totalKeys is the number
 // of keys in the whole range, which determines Count and More.
-func (r *benchmarkRun) checkRangeResponse(s *worker, reply *pb.RangeResponse, first, rows, total int) error {
+func (r *benchmarkRun) checkRangeResponse(s *worker, reply *pb.RangeResponse, firstIndex, returnedKeys, totalKeys int) error {
 	switch {
-	case reply.Count != int64(total):
+	case reply.Count != int64(totalKeys):
 		return newBadResponseError("the count does not match the number of keys in the range")
-	case len(reply.Kvs) != rows:
+	case len(reply.Kvs) != returnedKeys:
 		return newBadResponseError("the response has the wrong number of keys")
-	case reply.More != (rows > 0 && rows < total):
+	case reply.More != (returnedKeys > 0 && returnedKeys < totalKeys):
 		return newBadResponseError("the response has the wrong value for More")
 	}
 	for i, kv := range reply.Kvs {
-		s.rangeEndBuf = r.dataset.appendKey(s.rangeEndBuf[:0], first+i)
+		s.rangeEndBuf = r.dataset.appendKey(s.rangeEndBuf[:0], firstIndex+i)
 		if err := verifyBytes("a key in the range", kv.Key, s.rangeEndBuf); err != nil {
 			return err
 		}
-		want := r.dataset.valueForWrite(first+i, 0)
+		want := r.dataset.valueForNthWrite(firstIndex+i, 0)
 		if r.config.KeysOnly {
 			want = nil
 		}

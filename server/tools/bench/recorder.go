@@ -74,9 +74,9 @@ func (s *latencyShard) recordLatency(kind int, d time.Duration) {
 	s.mu.Unlock()
 }
 
-// closeInterval ends the current reporting interval and starts the next one. It adds the interval's latencies
+// finishReportingInterval ends the current reporting interval and starts the next one. It adds the interval's latencies
 // to the totals, and returns its statistics for all kinds of operations together.
-func (r *latencyRecorder) closeInterval() IntervalStats {
+func (r *latencyRecorder) finishReportingInterval() IntervalStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()

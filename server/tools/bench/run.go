@@ -14,15 +14,15 @@ import (
 // Scenario is a named benchmark.
 type Scenario struct {
 	Name, ShortHelp string
-	flagRegistrars  func(*Config) []func(*pflag.FlagSet)
+	addFlagFuncs    func(*Config) []func(*pflag.FlagSet)
 	newRunner       func(*benchmarkRun) scenarioRunner
 }
 
 // AddFlags adds the common flags and the scenario's own flags to fs.
 func (s *Scenario) AddFlags(c *Config, fs *pflag.FlagSet) {
 	c.AddFlags(fs)
-	if s.flagRegistrars != nil {
-		for _, add := range s.flagRegistrars(c) {
+	if s.addFlagFuncs != nil {
+		for _, add := range s.addFlagFuncs(c) {
 			add(fs)
 		}
 	}
@@ -43,7 +43,7 @@ type scenarioRunner interface {
 
 // Scenarios returns all scenarios.
 func Scenarios() []Scenario {
-	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), interferenceScenarios(), leaseScenarios(), kubernetesScenarios())
+	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), backgroundTaskScenarios(), leaseScenarios(), kubernetesScenarios())
 }
 
 // benchmarkRun holds the configuration, connections, dataset and error counts of a running benchmark.
@@ -142,9 +142,9 @@ func (r *benchmarkRun) startProgressTicker(rec *latencyRecorder) (stop func()) {
 		for {
 			select {
 			case <-t.C:
-				r.printProgress(rec.closeInterval())
+				r.printProgress(rec.finishReportingInterval())
 			case <-quit:
-				rec.closeInterval()
+				rec.finishReportingInterval()
 				return
 			}
 		}
@@ -183,7 +183,7 @@ func (s *closedLoopScenario) prepare(ctx context.Context, _ *latencyRecorder) er
 func (s *closedLoopScenario) close() {}
 
 func (s *closedLoopScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
-	l := s.run.newMeasuredLoop(s.workload, rec)
+	l := s.run.newLatencyRecordingLoop(s.workload, rec)
 	l.runCustomOperation = s.runCustomOperation
 	if s.maxOperations > 0 && (l.maxOperations == 0 || l.maxOperations > s.maxOperations) {
 		l.maxOperations = s.maxOperations
@@ -191,9 +191,9 @@ func (s *closedLoopScenario) measure(ctx context.Context, rec *latencyRecorder) 
 	return nil, s.run.runLoop(ctx, l, s.run.config.InFlightRequests)
 }
 
-// newMeasuredLoop returns a workloadLoop that records latencies in rec and stops at the limit set by
+// newLatencyRecordingLoop returns a workloadLoop that records latencies in rec and stops at the limit set by
 // --duration or --count.
-func (r *benchmarkRun) newMeasuredLoop(load workload, rec *latencyRecorder) *workloadLoop {
+func (r *benchmarkRun) newLatencyRecordingLoop(load workload, rec *latencyRecorder) *workloadLoop {
 	l := &workloadLoop{workload: load, recorder: rec, errorCounter: &r.errorCounter, maxOperations: r.config.OperationCount, deadline: time.Now().Add(r.config.Duration)}
 	if r.config.RequestsPerSecond > 0 {
 		l.pacer = newRequestPacer(r.config.RequestsPerSecond, r.config.InFlightRequests)

@@ -15,7 +15,7 @@ func txnScenarios() []Scenario {
 		},
 		{
 			Name: "txn-mixed", ShortHelp: "Run transactions that read or write one key",
-			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) {
+			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) {
 				return []func(*pflag.FlagSet){c.addKeyOrderFlags, c.addReadWriteMixFlags}
 			},
 			newRunner: func(r *benchmarkRun) scenarioRunner {
@@ -25,9 +25,9 @@ func txnScenarios() []Scenario {
 	}
 }
 
-// pickExclusiveKey chooses a random key with an index below n from those that only this worker writes. n must
+// pickKeyOwnedByWorker chooses a random key with an index below n from those that only this worker writes. n must
 // be at least the number of workers.
-func (r *benchmarkRun) pickExclusiveKey(s *worker, n int) {
+func (r *benchmarkRun) pickKeyOwnedByWorker(s *worker, n int) {
 	workers := r.config.InFlightRequests
 	// A worker owns the keys whose index modulo the number of workers equals its ID. Count those keys.
 	own := (n - s.id + workers - 1) / workers
@@ -40,7 +40,7 @@ func (r *benchmarkRun) pickExclusiveKey(s *worker, n int) {
 type casWorkload struct{ run *benchmarkRun }
 
 func (w casWorkload) prepareNextRequest(s *worker) bool {
-	w.run.pickExclusiveKey(s, w.run.config.DistinctKeyCount)
+	w.run.pickKeyOwnedByWorker(s, w.run.config.DistinctKeyCount)
 	w.prepareCompareAndSwap(s)
 	return true
 }
@@ -48,7 +48,7 @@ func (w casWorkload) prepareNextRequest(s *worker) bool {
 // prepareCompareAndSwap prepares a compare-and-swap, which is also how Kubernetes updates an object.
 func (w casWorkload) prepareCompareAndSwap(s *worker) {
 	s.prepareConditionalTxn(w.run.modRevByKeyIndex[s.keyIndex], &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
-		RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: w.run.dataset.valueForWrite(s.keyIndex, 0)},
+		RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: w.run.dataset.valueForNthWrite(s.keyIndex, 0)},
 	}})
 }
 
@@ -85,7 +85,7 @@ type mixedTxnWorkload struct{ run *benchmarkRun }
 func (m mixedTxnWorkload) prepareNextRequest(s *worker) bool {
 	m.run.pickKey(s)
 	s.rpcMethod, s.reply, s.opKind = pb.KV_Txn_FullMethodName, &pb.TxnResponse{}, opKindWrite
-	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: m.run.dataset.valueForWrite(s.keyIndex, 0)}}}
+	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: m.run.dataset.valueForNthWrite(s.keyIndex, 0)}}}
 	if s.rng.IntN(100) < m.run.config.ReadPercent {
 		s.opKind = opKindRead
 		op = &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: s.keyBuf, Serializable: m.run.config.SerializableReads}}}
@@ -109,5 +109,5 @@ func (m mixedTxnWorkload) checkResponse(s *worker) error {
 	if rows.GetCount() != 1 || len(rows.Kvs) != 1 {
 		return newBadResponseError("a key that was written is missing")
 	}
-	return verifyBytes("the value", rows.Kvs[0].Value, m.run.dataset.valueForWrite(s.keyIndex, 0))
+	return verifyBytes("the value", rows.Kvs[0].Value, m.run.dataset.valueForNthWrite(s.keyIndex, 0))
 }

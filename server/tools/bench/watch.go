@@ -35,9 +35,9 @@ type watcher struct {
 	keyIndex     int
 	latencyShard *latencyShard
 	lastEventRev int64 // lastEventRev is the revision of the last event that this watcher received.
-	// expectsEveryRevision is true if this watcher must receive exactly one event per revision, because it
+	// expectsOneEventPerRevision is true if this watcher must receive exactly one event per revision, because it
 	// watches all written keys and each revision changes one key.
-	expectsEveryRevision bool
+	expectsOneEventPerRevision bool
 }
 
 func newWatchStreamSet(r *benchmarkRun) *watchStreamSet {
@@ -112,7 +112,7 @@ func (w *watchStreamSet) handleResponse(reply *pb.WatchResponse, list []*watcher
 		if e.Kv.ModRevision <= one.lastEventRev {
 			return newBadResponseError("an event was duplicated or out of order")
 		}
-		if one.expectsEveryRevision && e.Kv.ModRevision != one.lastEventRev+1 {
+		if one.expectsOneEventPerRevision && e.Kv.ModRevision != one.lastEventRev+1 {
 			return newBadResponseError("an event is missing")
 		}
 		one.lastEventRev = e.Kv.ModRevision
@@ -197,14 +197,14 @@ func (w *watchStreamSet) close() {
 // timestampedValue returns a value for the key with index i whose first bytes encode age, the time since the
 // scenario started. It reuses b's memory.
 func (d *dataset) timestampedValue(b []byte, i int, age time.Duration) []byte {
-	b = append(b[:0], d.valueForWrite(i, 0)...)
+	b = append(b[:0], d.valueForNthWrite(i, 0)...)
 	binary.BigEndian.PutUint64(b, uint64(age))
 	return b
 }
 
 // parseTimestamp verifies a value from timestampedValue and returns its timestamp.
 func (d *dataset) parseTimestamp(b []byte, i int) (time.Duration, error) {
-	want := d.valueForWrite(i, 0)
+	want := d.valueForNthWrite(i, 0)
 	if len(b) != len(want) {
 		return 0, newBadResponseError("the value of an event does not match what was written")
 	}

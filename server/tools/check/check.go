@@ -32,9 +32,9 @@ type Options struct {
 	// HashRevision is the revision to hash; 0 means the latest. Hashes of two members are comparable only for the
 	// same revision and the same compact revision.
 	HashRevision int64
-	// OnStateVerified, if not nil, is called with the state machine of the first Raft group after all checks
+	// OnCheckPassed, if not nil, is called with the state machine of the first Raft group after all checks
 	// have passed.
-	OnStateVerified func(*state.Machine) error
+	OnCheckPassed func(*state.Machine) error
 }
 
 // Report describes a data directory that passed the check. IDs are hexadecimal.
@@ -126,7 +126,7 @@ func (k *dataDirChecker) close(err error) error {
 	if err == nil {
 		return closeErr
 	}
-	return k.rewriteScratchPaths(exit.WithCode(err))
+	return k.replaceScratchPathsInError(exit.WithCode(err))
 }
 
 func (k *dataDirChecker) runChecks(o Options) (err error) {
@@ -137,13 +137,13 @@ func (k *dataDirChecker) runChecks(o Options) (err error) {
 	if k.report.Log, err = k.replayCommittedEntries(k.storage.FirstGroupStateMachine()); err != nil {
 		return err
 	}
-	if err := k.readFirstGroupRows(o.HashRevision); err != nil {
+	if err := k.verifyFirstGroupKeyspaces(o.HashRevision); err != nil {
 		return err
 	}
-	if err := k.checkGroups(); err != nil || o.OnStateVerified == nil {
+	if err := k.checkGroups(); err != nil || o.OnCheckPassed == nil {
 		return err
 	}
-	return o.OnStateVerified(k.storage.FirstGroupStateMachine())
+	return o.OnCheckPassed(k.storage.FirstGroupStateMachine())
 }
 
 // openStorage opens the WAL and the storage engine, and verifies that they are consistent with each other.
@@ -159,7 +159,7 @@ func (k *dataDirChecker) openStorage() (err error) {
 		return err
 	}
 	k.storage = storage.New(dir, storage.Options{Config: c, ResourceBudgets: sizing.New(c), Metrics: metrics.New(), WrapEngineOpener: k.readOnlyEngineOpener, OpenStateMachine: k.openStateMachine})
-	if err := dir.RequireUsedByMember(); err != nil {
+	if err := dir.RequireMemberMetadata(); err != nil {
 		return err
 	}
 	m, r := dir.Metadata(), k.report
@@ -258,10 +258,10 @@ func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err er
 	return r, err
 }
 
-// readFirstGroupRows reads all keys and revisions of the keyspaces in the first Raft group, to verify that
+// verifyFirstGroupKeyspaces reads all keys and revisions of the keyspaces in the first Raft group, to verify that
 // they are readable, and adds the results to the report. rev is the revision at which the default keyspace is
 // hashed.
-func (k *dataDirChecker) readFirstGroupRows(rev int64) (err error) {
+func (k *dataDirChecker) verifyFirstGroupKeyspaces(rev int64) (err error) {
 	m, r := k.storage.FirstGroupStateMachine(), k.report
 	r.MemberCount = len(m.Members())
 	_, self, err := k.storage.DataDir.Metadata().ParseClusterAndMemberID()
@@ -278,10 +278,10 @@ func (k *dataDirChecker) readFirstGroupRows(rev int64) (err error) {
 	return err
 }
 
-// rewriteScratchPaths replaces the scratch directory with the data directory in the text of err. RocksDB
+// replaceScratchPathsInError replaces the scratch directory with the data directory in the text of err. RocksDB
 // opens the data files through links in the scratch directory, so its errors name temporary paths that mean
 // nothing to the user.
-func (k *dataDirChecker) rewriteScratchPaths(err error) error {
+func (k *dataDirChecker) replaceScratchPathsInError(err error) error {
 	var coded *exit.Error
 	text := strings.ReplaceAll(err.Error(), k.scratchDir, k.config.DataDir)
 	if !errors.As(err, &coded) || text == err.Error() {

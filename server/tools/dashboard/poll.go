@@ -35,9 +35,9 @@ type pollResult struct {
 	errorByURL       map[string]error
 	// mostUpToDateStatus is the status of the member with the highest applied index, from which the Raft
 	// groups and keyspaces were listed. It is nil if no member responded.
-	listingMember *memberStatus
-	groups        []*metastorepb.Group
-	keyspaces     []*metastorepb.Keyspace
+	mostUpToDateStatus *memberStatus
+	groups             []*metastorepb.Group
+	keyspaces          []*metastorepb.Keyspace
 	// listErrorMessages holds one error message for each list request that failed.
 	listErrorMessages []string
 }
@@ -178,7 +178,7 @@ func (s *clusterPoller) listMembers(ctx context.Context, v *pollResult) (listed 
 	defer cancel()
 	r, err := pb.NewClusterClient(source.conn).MemberList(ctx, &pb.MemberListRequest{})
 	if err != nil {
-		v.addListError("members", err)
+		v.recordListRequestError("members", err)
 		return true
 	}
 	s.lastKnownMembers = r.Members
@@ -186,15 +186,15 @@ func (s *clusterPoller) listMembers(ctx context.Context, v *pollResult) (listed 
 }
 
 func (s *clusterPoller) listKeyspaces(ctx context.Context, v *pollResult) {
-	if v.listingMember = mostUpToDateMember(v.statusByMemberID); v.listingMember == nil {
+	if v.mostUpToDateStatus = mostUpToDateMember(v.statusByMemberID); v.mostUpToDateStatus == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	groups, err := metastorepb.NewGroupsClient(v.listingMember.conn).List(ctx, &metastorepb.GroupListRequest{})
-	v.addListError("Raft groups", err)
-	keyspaces, err := metastorepb.NewKeyspacesClient(v.listingMember.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
-	v.addListError("keyspaces", err)
+	groups, err := metastorepb.NewGroupsClient(v.mostUpToDateStatus.conn).List(ctx, &metastorepb.GroupListRequest{})
+	v.recordListRequestError("Raft groups", err)
+	keyspaces, err := metastorepb.NewKeyspacesClient(v.mostUpToDateStatus.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
+	v.recordListRequestError("keyspaces", err)
 	v.groups, v.keyspaces = groups.GetGroups(), keyspaces.GetKeyspaces()
 }
 
@@ -208,9 +208,9 @@ func mostUpToDateMember(statuses map[uint64]*memberStatus) *memberStatus {
 	})
 }
 
-// addListError records a failed list request. It ignores Unimplemented, because etcd and older versions have
+// recordListRequestError records a failed list request. It ignores Unimplemented, because etcd and older versions have
 // neither groups nor keyspaces.
-func (v *pollResult) addListError(what string, err error) {
+func (v *pollResult) recordListRequestError(what string, err error) {
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		v.listErrorMessages = append(v.listErrorMessages, fmt.Sprintf("Cannot list the %s: %s", what, describeError(err)))
 	}

@@ -16,9 +16,9 @@ import (
 const (
 	// unknownValuePlaceholder is displayed in place of an unavailable value.
 	unknownValuePlaceholder = "–"
-	// maxPollAgeForRate is the maximum age of the previous poll for computing request rates. If that poll is
+	// maxRateSampleAge is the maximum age of the previous poll for computing request rates. If that poll is
 	// older, the page shows no rates.
-	maxPollAgeForRate = time.Minute
+	maxRateSampleAge = time.Minute
 	// quotaWarningPercent is the quota usage at which the page shows a warning.
 	quotaWarningPercent = 80
 )
@@ -27,9 +27,9 @@ const (
 type healthSeverity string
 
 const (
-	healthGood    healthSeverity = "good"
-	healthWarning healthSeverity = "warning"
-	healthBad     healthSeverity = "bad"
+	healthSeverityGood    healthSeverity = "good"
+	healthSeverityWarning healthSeverity = "warning"
+	healthSeverityBad     healthSeverity = "bad"
 )
 
 // pageView is the data for the page template.
@@ -80,7 +80,7 @@ func formatSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0
 type pageViewBuilder struct{ currentPoll, previousPoll *pollResult }
 
 func buildPageView(now, before *pollResult) pageView {
-	if before == nil || now.polledAt.Sub(before.polledAt) > maxPollAgeForRate {
+	if before == nil || now.polledAt.Sub(before.polledAt) > maxRateSampleAge {
 		before = &pollResult{}
 	}
 	w := pageViewBuilder{now, before}
@@ -88,8 +88,8 @@ func buildPageView(now, before *pollResult) pageView {
 		Time: now.polledAt.UTC().Format(time.DateTime) + " UTC", Problems: slices.Clone(now.listErrorMessages),
 		Alarms: w.describeAlarms(), Members: w.buildMemberRows(), Groups: w.buildGroupRows(), Keyspaces: w.buildKeyspaceRows(),
 	}
-	if now.listingMember != nil {
-		v.ClusterID = fmt.Sprintf("%x", now.listingMember.Header.ClusterId)
+	if now.mostUpToDateStatus != nil {
+		v.ClusterID = fmt.Sprintf("%x", now.mostUpToDateStatus.Header.ClusterId)
 	} else {
 		for _, url := range slices.Sorted(maps.Keys(now.errorByURL)) {
 			v.Problems = append(v.Problems, url+": "+describeError(now.errorByURL[url]))
@@ -108,25 +108,25 @@ func (w pageViewBuilder) summarizeHealth(v *pageView) (healthSeverity, string) {
 	}
 	failures := slices.Collect(maps.Values(w.currentPoll.errorByURL))
 	switch {
-	case w.currentPoll.listingMember == nil && slices.ContainsFunc(failures, isAuthError):
-		return healthBad, "The members denied access to the dashboard"
-	case w.currentPoll.listingMember == nil && !slices.Contains(failures, errNoLeader):
-		return healthBad, "No member is responding"
+	case w.currentPoll.mostUpToDateStatus == nil && slices.ContainsFunc(failures, isAuthError):
+		return healthSeverityBad, "The members denied access to the dashboard"
+	case w.currentPoll.mostUpToDateStatus == nil && !slices.Contains(failures, errNoLeader):
+		return healthSeverityBad, "No member is responding"
 	case !slices.ContainsFunc(slices.Collect(maps.Values(w.currentPoll.statusByMemberID)), func(a *memberStatus) bool { return a.Leader != 0 }):
-		return healthBad, "The cluster has no leader"
+		return healthSeverityBad, "The cluster has no leader"
 	case len(v.Alarms) > 0:
-		return healthBad, "The cluster has an active alarm"
+		return healthSeverityBad, "The cluster has an active alarm"
 	case unreachable > 0:
-		return healthWarning, fmt.Sprintf("%d of %d members are responding", len(v.Members)-unreachable, len(v.Members))
+		return healthSeverityWarning, fmt.Sprintf("%d of %d members are responding", len(v.Members)-unreachable, len(v.Members))
 	case slices.ContainsFunc(v.Members, func(m memberRow) bool { return len(m.Complaints) > 0 }):
-		return healthWarning, "A member has no leader"
+		return healthSeverityWarning, "A member has no leader"
 	case len(v.Problems) > 0:
-		return healthWarning, "Some data is unavailable"
+		return healthSeverityWarning, "Some data is unavailable"
 	case slices.ContainsFunc(v.Members, func(m memberRow) bool { return m.Use.Percent >= quotaWarningPercent }),
 		slices.ContainsFunc(v.Keyspaces, func(k keyspaceRow) bool { return k.Use.Percent >= quotaWarningPercent }):
-		return healthWarning, "A quota is nearly reached"
+		return healthSeverityWarning, "A quota is nearly reached"
 	}
-	return healthGood, "All members are healthy"
+	return healthSeverityGood, "All members are healthy"
 }
 
 // formatRate formats a counter's increase per second. A decrease means that the member restarted, so the rate is
@@ -163,10 +163,10 @@ func parseAlarm(text string) *pb.AlarmMember {
 
 // describeAlarms describes the active alarms of the cluster and its keyspaces.
 func (w pageViewBuilder) describeAlarms() (all []string) {
-	if w.currentPoll.listingMember == nil {
+	if w.currentPoll.mostUpToDateStatus == nil {
 		return nil
 	}
-	for _, text := range w.currentPoll.listingMember.Errors {
+	for _, text := range w.currentPoll.mostUpToDateStatus.Errors {
 		a := parseAlarm(text)
 		if a == nil {
 			continue
@@ -210,7 +210,7 @@ func (w pageViewBuilder) buildMemberRows() (rows []memberRow) {
 		} else {
 			row.Use, row.Reads, row.Writes = newQuotaUsage(a.DbSizeInUse, a.DbSizeQuota), unknownValuePlaceholder, unknownValuePlaceholder
 			row.Complaints = slices.DeleteFunc(slices.Clone(a.Errors), func(text string) bool { return parseAlarm(text) != nil })
-			row.Lag = humanize.Comma(int64(w.currentPoll.listingMember.RaftAppliedIndex - a.RaftAppliedIndex))
+			row.Lag = humanize.Comma(int64(w.currentPoll.mostUpToDateStatus.RaftAppliedIndex - a.RaftAppliedIndex))
 			if prev := w.previousPoll.statusByMemberID[m.ID]; prev != nil && prev.metrics != nil && a.metrics != nil {
 				row.Reads, row.Writes = w.formatRate(a.metrics.readRPCCount, prev.metrics.readRPCCount), w.formatRate(a.metrics.writeRPCCount, prev.metrics.writeRPCCount)
 			}
@@ -255,7 +255,7 @@ func (w pageViewBuilder) buildGroupRows() (rows []groupRow) {
 }
 
 func (w pageViewBuilder) buildKeyspaceRows() (rows []keyspaceRow) {
-	if w.currentPoll.listingMember == nil {
+	if w.currentPoll.mostUpToDateStatus == nil {
 		return nil
 	}
 	before := map[uint32]int64{}
@@ -282,9 +282,9 @@ func (w pageViewBuilder) buildKeyspaceRows() (rows []keyspaceRow) {
 // buildDefaultKeyspaceRow returns the default keyspace's row, from the Status response. It omits the key count, which
 // would require permission to read the keys.
 func (w pageViewBuilder) buildDefaultKeyspaceRow() keyspaceRow {
-	now := w.currentPoll.listingMember.Header
+	now := w.currentPoll.mostUpToDateStatus.Header
 	row := keyspaceRow{Name: "default", Group: "1", Keys: unknownValuePlaceholder, Revision: humanize.Comma(now.Revision), Writes: unknownValuePlaceholder, Leases: unknownValuePlaceholder, Use: quotaUsage{unknownValuePlaceholder, -1}}
-	if prev := w.previousPoll.listingMember; prev != nil && prev.Header.ClusterId == now.ClusterId {
+	if prev := w.previousPoll.mostUpToDateStatus; prev != nil && prev.Header.ClusterId == now.ClusterId {
 		row.Writes = w.formatRate(float64(now.Revision), float64(prev.Header.Revision))
 	}
 	return row

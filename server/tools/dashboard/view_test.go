@@ -20,13 +20,13 @@ func twoMembers(seconds int64) *pollResult {
 			metrics:        &memberMetrics{readRPCCount: 100 * float64(seconds)},
 		}
 	}
-	v.listingMember = v.statusByMemberID[1]
+	v.mostUpToDateStatus = v.statusByMemberID[1]
 	return v
 }
 
 func TestSummary(t *testing.T) {
 	nobody := func(failure error) func(*pollResult) {
-		return func(v *pollResult) { v.listingMember, v.statusByMemberID, v.errorByURL["url"] = nil, nil, failure }
+		return func(v *pollResult) { v.mostUpToDateStatus, v.statusByMemberID, v.errorByURL["url"] = nil, nil, failure }
 	}
 	for want, change := range map[string]func(*pollResult){
 		"All members are healthy": func(*pollResult) {},
@@ -36,7 +36,7 @@ func TestSummary(t *testing.T) {
 		"A quota is nearly reached":     func(v *pollResult) { v.statusByMemberID[2].DbSizeInUse = 80 },
 		"1 of 2 members are responding": func(v *pollResult) { delete(v.statusByMemberID, 2) },
 		"The cluster has an active alarm": func(v *pollResult) {
-			v.listingMember.Errors = []string{(&pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT}).String()}
+			v.mostUpToDateStatus.Errors = []string{(&pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT}).String()}
 		},
 		"The cluster has no leader":                  nobody(errNoLeader),
 		"The members denied access to the dashboard": nobody(rpctypes.ErrGRPCUserEmpty),
@@ -44,7 +44,7 @@ func TestSummary(t *testing.T) {
 	} {
 		v := twoMembers(0)
 		change(v)
-		if got := buildPageView(v, nil); got.Summary != want || (got.Health == healthGood) != (want == "All members are healthy") {
+		if got := buildPageView(v, nil); got.Summary != want || (got.Health == healthSeverityGood) != (want == "All members are healthy") {
 			t.Errorf("got %q, which is %s; want %q", got.Summary, got.Health, want)
 		}
 	}

@@ -160,7 +160,7 @@ func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, l
 	if err != nil {
 		return err
 	}
-	h := &httpHandlers{lg: lg, memberClient: client, proxyHealthClient: self, metricsClient: members}
+	h := &healthAndMetricsHandlers{lg: lg, memberClient: client, proxyHealthClient: self, metricsClient: members}
 	httpServer := &http.Server{Handler: h.newClientMux(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
 	defer func() { _ = httpServer.Close() }() // Closing the server aborts the requests that are still in flight.
 	run(func() error { return httpServer.Serve(httpListener) })

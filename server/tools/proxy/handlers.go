@@ -9,14 +9,14 @@ import (
 	"go.uber.org/zap"
 )
 
-// httpHandlers serves the HTTP health and metrics endpoints of the members and of the proxy itself.
-type httpHandlers struct {
+// healthAndMetricsHandlers serves the HTTP health and metrics endpoints of the members and of the proxy itself.
+type healthAndMetricsHandlers struct {
 	lg                              *zap.Logger
 	memberClient, proxyHealthClient *clientv3.Client
 	metricsClient                   *http.Client
 }
 
-func (h *httpHandlers) newHealthAndMetricsMux() *http.ServeMux {
+func (h *healthAndMetricsHandlers) newHealthAndMetricsMux() *http.ServeMux {
 	mux := http.NewServeMux()
 	grpcproxy.HandleMetrics(mux, h.metricsClient, h.memberClient.Endpoints())
 	grpcproxy.HandleHealth(h.lg, mux, h.memberClient)
@@ -25,7 +25,7 @@ func (h *httpHandlers) newHealthAndMetricsMux() *http.ServeMux {
 	return mux
 }
 
-func (h *httpHandlers) newClientMux(profiles bool) *http.ServeMux {
+func (h *healthAndMetricsHandlers) newClientMux(profiles bool) *http.ServeMux {
 	mux := h.newHealthAndMetricsMux()
 	if profiles {
 		mux.HandleFunc("/debug/pprof/", pprof.Index)

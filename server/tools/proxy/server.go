@@ -22,7 +22,7 @@ import (
 
 // newGRPCServer creates a gRPC server with etcd's proxy for each service, backed by the client c.
 func (p *GRPCProxy) newGRPCServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.ServerMetrics, c *clientv3.Client) (*grpc.Server, error) {
-	if err := p.addClientLayers(ctx, lg, c); err != nil {
+	if err := p.wrapClient(ctx, lg, c); err != nil {
 		return nil, err
 	}
 	g := grpc.NewServer(p.serverOptions(lg, metrics)...)
@@ -46,13 +46,13 @@ func (p *GRPCProxy) newGRPCServer(ctx context.Context, lg *zap.Logger, metrics *
 	return g, nil
 }
 
-// orderingRetryInterval is the delay between attempts at the linearizable read that initializes the revision
+// orderingInitRetryInterval is the delay between attempts at the linearizable read that initializes the revision
 // ordering check (SerializableOrdering).
-const orderingRetryInterval = time.Second
+const orderingInitRetryInterval = time.Second
 
 // wrapClient wraps the client's KV and related interfaces with the features that the flags enable: read
 // ordering, key namespacing and leasing.
-func (p *GRPCProxy) addClientLayers(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
+func (p *GRPCProxy) wrapClient(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
 	if p.SerializableOrdering {
 		c.KV = ordering.NewKV(c.KV, ordering.NewOrderViolationSwitchEndpointClosure(c))
 		lg.Info("waiting for linearized read from cluster to recover ordering")
@@ -65,7 +65,7 @@ func (p *GRPCProxy) addClientLayers(ctx context.Context, lg *zap.Logger, c *clie
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(orderingRetryInterval):
+			case <-time.After(orderingInitRetryInterval):
 			}
 		}
 	}

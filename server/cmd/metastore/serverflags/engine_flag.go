@@ -21,9 +21,9 @@ func RegisterStorageEngineFlag(fs *pflag.FlagSet, value *string) {
 	fs.Var(NewEnumValue(value, config.EngineRocksDB, config.EngineMemory), StorageEngineFlag, usage)
 }
 
-// WarnIfMemoryFallback logs a warning if the memory engine is used only because the binary was built without
+// WarnIfFallingBackToMemoryEngine logs a warning if the memory engine is used only because the binary was built without
 // RocksDB.
-func WarnIfMemoryFallback(l *slog.Logger, fs *pflag.FlagSet) {
+func WarnIfFallingBackToMemoryEngine(l *slog.Logger, fs *pflag.FlagSet) {
 	if !rocksdb.IsCompiledIn && !fs.Changed(StorageEngineFlag) {
 		l.Warn("this binary was built without RocksDB, so all data is kept in memory; "+rocksdb.InstallHint, StorageEngineFlag, config.EngineMemory)
 	}

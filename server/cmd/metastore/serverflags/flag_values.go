@@ -8,12 +8,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// integerValue wraps an integer flag so that it also accepts scientific notation such as 8.589934592e+09,
+// scientificNotationIntValue wraps an integer flag so that it also accepts scientific notation such as 8.589934592e+09,
 // which Helm uses for large numbers.
-type integerValue struct{ pflag.Value }
+type scientificNotationIntValue struct{ pflag.Value }
 
 // Set implements pflag.Value.
-func (i integerValue) Set(s string) error { return i.Value.Set(expandScientificNotation(s)) }
+func (i scientificNotationIntValue) Set(s string) error {
+	return i.Value.Set(expandScientificNotation(s))
+}
 
 // expandScientificNotation rewrites an integer given in floating-point notation as plain digits. It returns any other
 // input unchanged.
@@ -31,7 +33,7 @@ func acceptScientificNotation(fs *pflag.FlagSet) {
 	fs.VisitAll(func(fl *pflag.Flag) {
 		switch fl.Value.Type() {
 		case "int", "int64", "uint", "uint32", "uint64":
-			fl.Value = integerValue{fl.Value}
+			fl.Value = scientificNotationIntValue{fl.Value}
 		}
 	})
 }

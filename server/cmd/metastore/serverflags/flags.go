@@ -38,19 +38,19 @@ type Flags struct {
 	// legacyFeatureGates holds the feature gates that a config file sets through their former experimental-* keys.
 	legacyFeatureGates []string
 
-	// pendingLogs holds messages to be logged once the logger exists.
-	pendingLogs []pendingLog
+	// deferredLogMessages holds messages to be logged once the logger exists.
+	deferredLogMessages []deferredLogMessage
 }
 
-// pendingLog is a log message produced before the logger exists.
-type pendingLog struct {
+// deferredLogMessage is a log message produced before the logger exists.
+type deferredLogMessage struct {
 	level   slog.Level
 	message string
 	attrs   []any
 }
 
 func (f *Flags) queueLogMessage(level slog.Level, text string, attrs ...any) {
-	f.pendingLogs = append(f.pendingLogs, pendingLog{level, text, attrs})
+	f.deferredLogMessages = append(f.deferredLogMessages, deferredLogMessage{level, text, attrs})
 }
 
 // Config returns the member's validated configuration, and opens its log. fs must be the parsed flag set that
@@ -153,7 +153,7 @@ func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
 	}
 	c.Logger, c.ClientTLS.Logger, c.PeerTLS.Logger = logs.Slog, logs.Zap, logs.Zap
 	c.EnableDebug = f.logOptions.Level == "debug"
-	for _, n := range f.pendingLogs {
+	for _, n := range f.deferredLogMessages {
 		c.Logger.Log(context.Background(), n.level, n.message, n.attrs...)
 	}
 	if c.DataDir == "" {
@@ -166,14 +166,16 @@ func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
 		c.WatchProgressInterval = config.Default().WatchProgressInterval
 	}
 	c.IsClusterTokenExplicit = fs.Changed("initial-cluster-token")
-	c.UsesOnlyEtcdSettings = true
-	fs.Visit(func(fl *pflag.Flag) { c.UsesOnlyEtcdSettings = c.UsesOnlyEtcdSettings && !isMetaStoreFlag(fl.Name) })
+	c.UsesOnlyEtcdCompatibleSettings = true
+	fs.Visit(func(fl *pflag.Flag) {
+		c.UsesOnlyEtcdCompatibleSettings = c.UsesOnlyEtcdCompatibleSettings && !isMetaStoreFlag(fl.Name)
+	})
 	if err := errors.Join(f.parseRawValues(&c), validateIgnoredFlags(fs)); err != nil {
 		return c, err
 	}
 	f.advertiseDefaultHost(&c, fs)
 	logIgnoredFlags(&c, fs)
-	WarnIfMemoryFallback(c.Logger, fs)
+	WarnIfFallingBackToMemoryEngine(c.Logger, fs)
 	return c, c.Validate()
 }
 

@@ -403,7 +403,7 @@ func TestEnvironmentRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	var texts []string
-	for _, n := range f.pendingLogs {
+	for _, n := range f.deferredLogMessages {
 		texts = append(texts, fmt.Sprint(n.message, n.attrs))
 	}
 	for _, want := range []string{

@@ -18,15 +18,15 @@ var obsoleteConfigFileKeys = []string{
 	"proxy", "proxy-dial-timeout", "proxy-failure-wait", "proxy-read-timeout", "proxy-refresh-interval", "proxy-write-timeout",
 }
 
-// obsoleteValueByKey maps a config file key to a value that older etcd releases accepted and the current one
+// obsoleteValueByConfigKey maps a config file key to a value that older etcd releases accepted and the current one
 // does not.
-var obsoleteValueByKey = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
+var obsoleteValueByConfigKey = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
 
 // experimentalPrefix is the prefix of experimental flags in older etcd releases. Current etcd has either
 // dropped the prefix from those flags or replaced them with feature gates.
 const experimentalPrefix = "experimental-"
 
-var featureGateByKey = map[string]string{
+var featureGateByConfigKey = map[string]string{
 	"experimental-compact-hash-check-enabled":        "CompactHashCheck",
 	"experimental-enable-lease-checkpoint":           "LeaseCheckpoint",
 	"experimental-enable-lease-checkpoint-persist":   "LeaseCheckpointPersist",
@@ -42,11 +42,11 @@ func (f *Flags) readLegacyConfigFileKey(fs *pflag.FlagSet, key string, v *yaml.N
 		f.queueLogMessage(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)
 		return true, nil
 	}
-	if old := obsoleteValueByKey[key]; old != "" && v.Value == old {
+	if old := obsoleteValueByConfigKey[key]; old != "" && v.Value == old {
 		f.queueLogMessage(slog.LevelWarn, "value is no longer supported - ignoring", "key", key, "value", old)
 		return true, nil
 	}
-	if gate := featureGateByKey[key]; gate != "" {
+	if gate := featureGateByConfigKey[key]; gate != "" {
 		var on bool
 		if err := v.Decode(&on); err != nil {
 			return true, invalidValueError(key, v, "true or false")
@@ -63,8 +63,8 @@ func (f *Flags) readLegacyConfigFileKey(fs *pflag.FlagSet, key string, v *yaml.N
 	return true, f.setFlagFromConfigFile(fs, key, name, v)
 }
 
-// replacementByOldFlag maps flags of older etcd releases to their replacement, as NAME or NAME=VALUE.
-var replacementByOldFlag = map[string]string{
+// removedFlagReplacements maps flags of older etcd releases to their replacement, as NAME or NAME=VALUE.
+var removedFlagReplacements = map[string]string{
 	"ca-file": "trusted-ca-file", "peer-ca-file": "peer-trusted-ca-file",
 	"debug": "log-level=debug", "log-output": "log-outputs",
 }
@@ -72,10 +72,10 @@ var replacementByOldFlag = map[string]string{
 // replacementFlag returns the replacement for a flag of an older etcd release, as NAME or NAME=VALUE. It
 // returns "" if the flag was removed without a replacement. ok is false if the flag never existed.
 func replacementFlag(fs *pflag.FlagSet, name, value string) (replacement string, ok bool) {
-	if gate := featureGateByKey[name]; gate != "" {
+	if gate := featureGateByConfigKey[name]; gate != "" {
 		return fmt.Sprintf("feature-gates=%s=%s", gate, cmp.Or(value, "true")), true
 	}
-	if replacement := replacementByOldFlag[name]; replacement != "" {
+	if replacement := removedFlagReplacements[name]; replacement != "" {
 		return replacement, true
 	}
 	if replacement, found := strings.CutPrefix(name, experimentalPrefix); found && fs.Lookup(replacement) != nil {

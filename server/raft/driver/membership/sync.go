@@ -7,9 +7,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Syncer computes the membership changes that give a Raft group the same members as the cluster's first
+// Reconciler computes the membership changes that give a Raft group the same members as the cluster's first
 // group, which is the source of truth for the membership.
-type Syncer struct {
+type Reconciler struct {
 	// DesiredMembers lists the cluster's members, as recorded in the first Raft group. CurrentConfState is
 	// the Raft configuration of the group to be changed.
 	DesiredMembers   []state.Member
@@ -21,7 +21,7 @@ type Syncer struct {
 
 // NextChange returns the next membership change, if there is one. No voter is removed while a learner that
 // may replace it is still catching up.
-func (s Syncer) NextChange() (c state.MemberChange, found bool) {
+func (s Reconciler) NextChange() (c state.MemberChange, found bool) {
 	learnerCatchingUp := false
 	for _, m := range s.DesiredMembers {
 		c.Member.ID = m.ID

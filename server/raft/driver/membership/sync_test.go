@@ -43,7 +43,7 @@ func TestSyncerNextChange(t *testing.T) {
 		},
 	} {
 		isIn := func(ids []uint64) func(uint64) bool { return func(id uint64) bool { return slices.Contains(ids, id) } }
-		n := Syncer{DesiredMembers: c.home, CurrentConfState: c.own, IsLeaving: isIn(c.gone), IsCaughtUp: isIn(c.ready), IsAlive: func(id uint64) bool { return !slices.Contains(c.stops, id) }}
+		n := Reconciler{DesiredMembers: c.home, CurrentConfState: c.own, IsLeaving: isIn(c.gone), IsCaughtUp: isIn(c.ready), IsAlive: func(id uint64) bool { return !slices.Contains(c.stops, id) }}
 		got, any := n.NextChange()
 		if any != c.any || any && (got.Kind != c.want.Kind || got.Member.ID != c.want.Member.ID) {
 			t.Errorf("%s: %s of %d (%t), want %s of %d (%t)", name, got.Kind, got.Member.ID, any, c.want.Kind, c.want.Member.ID, c.any)

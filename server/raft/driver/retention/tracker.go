@@ -47,9 +47,9 @@ type Tracker struct {
 	flushDoneCh chan struct{}
 	// transfersByMember holds the last snapshot transfer to each member.
 	transfersByMember map[uint64]snapshotTransfer
-	// isRetainingForTransfers is true while the log retains extra entries for followers that are catching up
+	// retainsEntriesForSnapshots is true while the log retains extra entries for followers that are catching up
 	// after a snapshot.
-	isRetainingForTransfers bool
+	retainsEntriesForSnapshots bool
 }
 
 // Init initializes the Tracker for a state machine that is durable up to the index applied.
@@ -130,7 +130,7 @@ func (tr *Tracker) FlushWaitChannel() <-chan struct{} {
 // maxUnflushedBytes returns Limits.MaxUnflushedBytes, or half of it while the log also retains entries for
 // snapshot transfers. The caller must hold mu.
 func (tr *Tracker) maxUnflushedBytes() int64 {
-	if tr.isRetainingForTransfers {
+	if tr.retainsEntriesForSnapshots {
 		return tr.Limits.MaxUnflushedBytes / 2
 	}
 	return tr.Limits.MaxUnflushedBytes

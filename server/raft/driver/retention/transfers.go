@@ -7,14 +7,14 @@ import (
 
 const (
 	// A failed snapshot is retried after MinSnapshotRetryDelay. Each further failure doubles the delay, up to
-	// maxRetryDelayFactor times the duration of the last attempt, and at most maxSnapshotRetryDelay.
-	MinSnapshotRetryDelay = time.Second
-	maxRetryDelayFactor   = 10
-	maxSnapshotRetryDelay = 5 * time.Minute
-	// disconnectedRetentionTimeout is how long the log retains entries for a follower that received a
+	// maxSnapshotRetryDelayFactor times the duration of the last attempt, and at most maxSnapshotRetryDelay.
+	MinSnapshotRetryDelay       = time.Second
+	maxSnapshotRetryDelayFactor = 10
+	maxSnapshotRetryDelay       = 5 * time.Minute
+	// disconnectedFollowerRetentionTimeout is how long the log retains entries for a follower that received a
 	// snapshot and then disconnected before catching up. It is long because a member with a large database
 	// may need minutes to restart. The size limit of the WAL still applies in the meantime.
-	disconnectedRetentionTimeout = 15 * time.Minute
+	disconnectedFollowerRetentionTimeout = 15 * time.Minute
 )
 
 // snapshotTransfer is the last snapshot sent to a member that has not caught up since. The log retains the entries
@@ -25,8 +25,8 @@ type snapshotTransfer struct {
 	// minSnapshotIndex is a lower bound for the index of the snapshot that was sent. The log retains the
 	// entries after it.
 	minSnapshotIndex uint64
-	// neededEntriesDropped is set if the entries that the member needs next were truncated for lack of space.
-	neededEntriesDropped bool
+	// catchUpEntriesTruncated is set if the entries that the member needs next were truncated for lack of space.
+	catchUpEntriesTruncated bool
 	// disconnectedSince is when the member was first seen disconnected, or zero while it is connected.
 	disconnectedSince time.Time
 	// consecutiveFailures counts the consecutive snapshots that failed or did not let the follower catch up.
@@ -59,7 +59,7 @@ func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 		return true
 	case t.state == transferRunning:
 		return false
-	case t.state == transferDone && !t.neededEntriesDropped && match > t.minSnapshotIndex:
+	case t.state == transferDone && !t.catchUpEntriesTruncated && match > t.minSnapshotIndex:
 		delete(tr.transfersByMember, id) // forget the last snapshot transfer, which succeeded; the member has fallen behind again since then
 		return true
 	case t.state == transferDone:
@@ -74,7 +74,7 @@ func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 
 // recordFailure records an unsuccessful snapshot, and returns the delay before the next one.
 func (t *snapshotTransfer) recordFailure(now time.Time) (delay time.Duration) {
-	delay = min(MinSnapshotRetryDelay<<min(t.consecutiveFailures, 20), max(MinSnapshotRetryDelay, maxRetryDelayFactor*t.lastAttemptDuration), maxSnapshotRetryDelay)
+	delay = min(MinSnapshotRetryDelay<<min(t.consecutiveFailures, 20), max(MinSnapshotRetryDelay, maxSnapshotRetryDelayFactor*t.lastAttemptDuration), maxSnapshotRetryDelay)
 	t.state, t.retryAt = transferFailed, now.Add(delay)
 	t.consecutiveFailures++
 	return delay
@@ -127,9 +127,9 @@ func (tr *Tracker) MembersDueForSnapshotRetry(now time.Time) (ids []uint64) {
 	return ids
 }
 
-// LastIndexNotNeededBy returns the index up to which the log can be truncated without affecting follower id.
+// SafeTruncationIndexForMember returns the index up to which the log can be truncated without affecting follower id.
 // The follower either has those entries already (match is its match index), or gets them in a snapshot.
-func (tr *Tracker) LastIndexNotNeededBy(id, match uint64) uint64 {
+func (tr *Tracker) SafeTruncationIndexForMember(id, match uint64) uint64 {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if t := tr.transfersByMember[id]; t.state != transferFailed {
@@ -154,7 +154,7 @@ func (tr *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64,
 			delete(tr.transfersByMember, id)
 			continue
 		}
-		if t.state == transferFailed || t.neededEntriesDropped {
+		if t.state == transferFailed || t.catchUpEntriesTruncated {
 			continue
 		}
 		if covered := max(t.minSnapshotIndex, match); covered+1 < needed {
@@ -162,12 +162,12 @@ func (tr *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64,
 				needed = covered + 1
 				continue
 			}
-			t.neededEntriesDropped = true
+			t.catchUpEntriesTruncated = true
 			tr.transfersByMember[id] = t
 			dropped = append(dropped, id)
 		}
 	}
-	tr.isRetainingForTransfers = needed < keepFrom
+	tr.retainsEntriesForSnapshots = needed < keepFrom
 	slices.Sort(dropped)
 	return needed, dropped
 }
@@ -185,7 +185,7 @@ func (tr *Tracker) ExpireDisconnectedTransfers(connected func(id uint64) bool, n
 			t.disconnectedSince = time.Time{}
 		case t.disconnectedSince.IsZero():
 			t.disconnectedSince = now
-		case now.Sub(t.disconnectedSince) > disconnectedRetentionTimeout:
+		case now.Sub(t.disconnectedSince) > disconnectedFollowerRetentionTimeout:
 			delete(tr.transfersByMember, id)
 			continue
 		}
@@ -197,17 +197,17 @@ func (tr *Tracker) ExpireDisconnectedTransfers(connected func(id uint64) bool, n
 func (tr *Tracker) RetainsEntriesForSnapshots() bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return tr.isRetainingForTransfers
+	return tr.retainsEntriesForSnapshots
 }
 
-// MarkRetainedEntriesDropped records that the log is being truncated despite snapshot transfers, so that the
+// MarkCatchUpEntriesTruncated records that the log is being truncated despite snapshot transfers, so that the
 // followers lose the entries they need after their snapshots.
-func (tr *Tracker) MarkRetainedEntriesDropped() {
+func (tr *Tracker) MarkCatchUpEntriesTruncated() {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	tr.isRetainingForTransfers = false
+	tr.retainsEntriesForSnapshots = false
 	for id, t := range tr.transfersByMember {
-		t.neededEntriesDropped = true
+		t.catchUpEntriesTruncated = true
 		tr.transfersByMember[id] = t
 	}
 }
@@ -225,5 +225,5 @@ func (tr *Tracker) SnapshotTransferStatus(id uint64) (failures int, dropped bool
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	t := tr.transfersByMember[id]
-	return t.consecutiveFailures, t.neededEntriesDropped
+	return t.consecutiveFailures, t.catchUpEntriesTruncated
 }

@@ -68,18 +68,18 @@ func TestExpireDisconnected(t *testing.T) {
 		return waits
 	}
 	tr.EndSnapshotTransfer(2, nil, now, time.Minute)
-	if !look(2 * disconnectedRetentionTimeout) {
+	if !look(2 * disconnectedFollowerRetentionTimeout) {
 		t.Error("a member that is there is forgotten")
 	}
 	there = false
 	// Ten minutes is as long as a member's startup may take.
-	if !look(2*disconnectedRetentionTimeout) || !look(10*time.Minute) {
+	if !look(2*disconnectedFollowerRetentionTimeout) || !look(10*time.Minute) {
 		t.Error("a member that has just gone is forgotten")
 	}
 	there = true
 	look(0)
 	there = false
-	if first, second := look(disconnectedRetentionTimeout), look(disconnectedRetentionTimeout); !first || !second || look(1) {
+	if first, second := look(disconnectedFollowerRetentionTimeout), look(disconnectedFollowerRetentionTimeout); !first || !second || look(1) {
 		t.Error("the time away does not count from when the member was last there")
 	}
 }
@@ -116,7 +116,7 @@ func TestSnapshotBackoff(t *testing.T) {
 	// A snapshot that arrives but does not let the member catch up also counts as a failure.
 	tr.BeginSnapshotTransfer(2)
 	tr.EndSnapshotTransfer(2, nil, now, time.Minute)
-	tr.transfersByMember[2] = snapshotTransfer{state: transferDone, minSnapshotIndex: 5, neededEntriesDropped: true}
+	tr.transfersByMember[2] = snapshotTransfer{state: transferDone, minSnapshotIndex: 5, catchUpEntriesTruncated: true}
 	if tr.MaySendSnapshot(2, 9, now) {
 		t.Error("no pause after a snapshot whose next entries were dropped")
 	}
@@ -134,7 +134,7 @@ func TestSnapshotBackoff(t *testing.T) {
 		tr.BeginSnapshotTransfer(3)
 		delay = tr.EndSnapshotTransfer(3, full, now, 2*time.Second)
 	}
-	if delay != maxRetryDelayFactor*2*time.Second {
+	if delay != maxSnapshotRetryDelayFactor*2*time.Second {
 		t.Errorf("the pause grows to %s after tries of two seconds", delay)
 	}
 }

@@ -99,14 +99,14 @@ func testFlushUnderWrites(t *testing.T, o engine.Opener) {
 // tests.
 const crashDirEnv = "ENGINETEST_CRASH_DIR"
 
-// testKilledWhileWriting runs several child processes sequentially on the same engine directory. Each writes
+// testRecoveryAfterKill runs several child processes sequentially on the same engine directory. Each writes
 // and flushes until it is killed, and then the engine's content is checked. killAfter holds, for each
 // process, the number of progress lines that it may print before it is killed.
-func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
+func testRecoveryAfterKill(t *testing.T, o engine.Opener, killAfter ...int) {
 	dir := t.TempDir() + "/engine"
 	name, _, _ := strings.Cut(t.Name(), "/")
 	for round, reports := range killAfter {
-		flushed := runUntilKilled(t, name, dir, reports)
+		flushed := runAndKillWriterProcess(t, name, dir, reports)
 		e := openEngineInDir(t, o, dir)
 		state, err := readConsistentBatchNumber(e)
 		if err != nil || state < flushed {
@@ -117,10 +117,10 @@ func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
 	}
 }
 
-// runUntilKilled starts a writer process, kills it after it has printed the given number of progress reports,
+// runAndKillWriterProcess starts a writer process, kills it after it has printed the given number of progress reports,
 // and returns the number of the last batch that the process reported as flushed. A process that runs long
 // enough to start a flush is not killed until one flush has finished, so that there is durable data to check.
-func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64) {
+func runAndKillWriterProcess(t *testing.T, name, dir string, reports int) (flushed uint64) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^"+name+"$")
 	cmd.Env = append(os.Environ(), crashDirEnv+"="+dir)

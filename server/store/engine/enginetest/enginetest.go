@@ -31,13 +31,13 @@ func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
 		{"BinaryKeysAndEmptyValues", testBinaryKeys},
 		{"ScanBounds", testScanBounds},
 		{"ScanStops", testScanStopsEarly},
-		{"ScanCallsBack", testScanCallbackUsesEngine},
+		{"ScanCallsBack", testEngineCallsFromScanCallback},
 		{"ScanManyRows", testScanManyRows},
-		{"ScanStep", testScanStep},
+		{"ScanStep", testScanBoundedLimitsWorkPerCall},
 		{"GetMany", testGetMany},
-		{"GetManyInOrder", testGetManyInOrder},
-		{"GetManyLarge", testGetManyLarge},
-		{"ValuesMayBeKept", testValuesMayBeRetained},
+		{"GetManyInOrder", testGetManyAscendingKeys},
+		{"GetManyLarge", testGetManyLargeValues},
+		{"ValuesMayBeKept", testReturnedValuesStayValid},
 		{"UnknownSpace", testUnknownSpace},
 		{"SnapshotIsFrozen", testSnapshotIsImmutable},
 		{"CloseDuringASlowScan", testCloseDuringASlowScan},
@@ -55,13 +55,13 @@ func RunDurability(t *testing.T, open func(t *testing.T) engine.Opener) {
 }
 
 var durabilitySubtests = []subtest{
-	{"Load", testLoad},
-	{"LoadOfNothing", testLoadWithNoRows},
-	{"LoadFails", testLoadFails},
+	{"Load", testBulkLoad},
+	{"LoadOfNothing", testBulkLoadWithNoRows},
+	{"LoadFails", testBulkLoadReportsErrors},
 	{"FlushAndReopen", testFlushAndReopen},
 	{"ReopenWithoutFlush", testReopenWithoutFlush},
 	{"FlushUnderWrites", testFlushUnderWrites},
-	{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testKilledWhileWriting(t, o, 2, 7) }},
+	{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testRecoveryAfterKill(t, o, 2, 7) }},
 	{"Model", func(t *testing.T, o engine.Opener) { testAgainstReferenceModel(t, o, 500) }},
 }
 
@@ -69,7 +69,7 @@ var durabilitySubtests = []subtest{
 // from a top-level test.
 func RunSoak(t *testing.T, open func(t *testing.T) engine.Opener) {
 	runSubtests(t, open, []subtest{
-		{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testKilledWhileWriting(t, o, 2, 9, 17, 30) }},
+		{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testRecoveryAfterKill(t, o, 2, 9, 17, 30) }},
 		{"Model", func(t *testing.T, o engine.Opener) { testAgainstReferenceModel(t, o, 1500) }},
 	})
 }

@@ -37,7 +37,7 @@ func newLoadPartition(keys, values [][]byte) engine.LoadPartition {
 	}
 }
 
-func testLoad(t *testing.T, o engine.Opener) {
+func testBulkLoad(t *testing.T, o engine.Opener) {
 	dir := t.TempDir() + "/engine"
 	e := openEngineInDir(t, o, dir)
 	keys, values := makeBulkLoadRows()
@@ -80,7 +80,7 @@ func testLoad(t *testing.T, o engine.Opener) {
 	assertValue(t, e, revisionsSpace, "row-0000031", "new")
 }
 
-func testLoadWithNoRows(t *testing.T, o engine.Opener) {
+func testBulkLoadWithNoRows(t *testing.T, o engine.Opener) {
 	e := openEngineInTempDir(t, o)
 	if err := e.BulkLoad(revisionsSpace, func(func(key, value []byte) error) error { return nil }); err != nil {
 		t.Fatal(err)
@@ -90,9 +90,9 @@ func testLoadWithNoRows(t *testing.T, o engine.Opener) {
 	assertRows(t, e, revisionsSpace, "a=1")
 }
 
-// testLoadFails checks that BulkLoad returns an error, whether the failure comes early or late, and does not
+// testBulkLoadReportsErrors checks that BulkLoad returns an error, whether the failure comes early or late, and does not
 // hang.
-func testLoadFails(t *testing.T, o engine.Opener) {
+func testBulkLoadReportsErrors(t *testing.T, o engine.Opener) {
 	broken := errors.New("broken")
 	keys, values := makeBulkLoadRows()
 	for _, n := range []int{0, 1, len(keys)} {

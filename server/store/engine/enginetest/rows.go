@@ -254,8 +254,8 @@ func errorIf(here bool, err error) error {
 	return nil
 }
 
-// testScanCallbackUsesEngine uses the engine from within a scan callback, which requires that no lock is held.
-func testScanCallbackUsesEngine(t *testing.T, o engine.Opener) {
+// testEngineCallsFromScanCallback uses the engine from within a scan callback, which requires that no lock is held.
+func testEngineCallsFromScanCallback(t *testing.T, o engine.Opener) {
 	e := openEngineInTempDir(t, o)
 	for i := range 40 {
 		e.put(metaSpace, fmt.Sprintf("%03d", i), "old")
@@ -364,9 +364,9 @@ func testGetMany(t *testing.T, o engine.Opener) {
 	}
 }
 
-// testGetManyInOrder looks up ascending keys with small and large gaps, including missing keys. It is a
+// testGetManyAscendingKeys looks up ascending keys with small and large gaps, including missing keys. It is a
 // separate test because an engine may use an iterator instead of point lookups for ascending keys.
-func testGetManyInOrder(t *testing.T, o engine.Opener) {
+func testGetManyAscendingKeys(t *testing.T, o engine.Opener) {
 	e := openEngineInTempDir(t, o)
 	const rows = 9000
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, i%700) }
@@ -409,9 +409,9 @@ func testGetManyInOrder(t *testing.T, o engine.Opener) {
 	}
 }
 
-// testGetManyLarge checks that one GetMany call copies only a bounded amount of data, however large the
+// testGetManyLargeValues checks that one GetMany call copies only a bounded amount of data, however large the
 // values are. It covers both adjacent keys and keys that are too far apart to be read with an iterator.
-func testGetManyLarge(t *testing.T, o engine.Opener) {
+func testGetManyLargeValues(t *testing.T, o engine.Opener) {
 	for _, valueBytes := range []int{32 << 10, 128 << 10} {
 		testGetManyWithValueSize(t, o, 50<<20/valueBytes, valueBytes)
 	}
@@ -446,7 +446,7 @@ func testGetManyWithValueSize(t *testing.T, o engine.Opener, rows, valueBytes in
 	}
 }
 
-func testValuesMayBeRetained(t *testing.T, o engine.Opener) {
+func testReturnedValuesStayValid(t *testing.T, o engine.Opener) {
 	e := openEngineInTempDir(t, o)
 	value := bytes.Repeat([]byte("a"), 1000)
 	e.apply(func(b *engine.Batch) { b.Put(metaSpace, []byte("k"), value) })

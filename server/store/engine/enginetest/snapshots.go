@@ -114,8 +114,8 @@ func applyNumberedBatches(e *testEngine, stop <-chan struct{}, done *atomic.Uint
 }
 
 const (
-	metaRowsPerBatch   = 20
-	revisionWindowRows = 50
+	metaRowsPerBatch         = 20
+	retainedRevisionRowCount = 50
 )
 
 // fillNumberedBatch adds the operations of test batch number i to b: it sets all MetaSpace rows to i, adds
@@ -126,10 +126,10 @@ func fillNumberedBatch(b *engine.Batch, i uint64) {
 		b.Put(metaSpace, []byte{byte(row)}, number)
 	}
 	b.Put(revisionsSpace, number, number)
-	if i > revisionWindowRows {
-		last := binary.BigEndian.AppendUint64(nil, i-revisionWindowRows)
+	if i > retainedRevisionRowCount {
+		last := binary.BigEndian.AppendUint64(nil, i-retainedRevisionRowCount)
 		if i%2 == 0 {
-			b.DeleteRange(revisionsSpace, binary.BigEndian.AppendUint64(nil, i-revisionWindowRows-1), append(last, 0))
+			b.DeleteRange(revisionsSpace, binary.BigEndian.AppendUint64(nil, i-retainedRevisionRowCount-1), append(last, 0))
 		} else {
 			b.Delete(revisionsSpace, last)
 		}
@@ -154,8 +154,8 @@ func readConsistentBatchNumber(r engine.Reader) (uint64, error) {
 		}
 	}
 	low := uint64(1)
-	if state > revisionWindowRows {
-		low = state - revisionWindowRows + 1
+	if state > retainedRevisionRowCount {
+		low = state - retainedRevisionRowCount + 1
 	}
 	next := low
 	err = r.Scan(revisionsSpace, nil, nil, func(key, value []byte) (bool, error) {

@@ -10,9 +10,9 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// testScanStep checks that repeated ScanBounded calls visit all rows once and in order, and that each call
+// testScanBoundedLimitsWorkPerCall checks that repeated ScanBounded calls visit all rows once and in order, and that each call
 // does a bounded amount of work even where the engine still holds deleted rows.
-func testScanStep(t *testing.T, o engine.Opener) {
+func testScanBoundedLimitsWorkPerCall(t *testing.T, o engine.Opener) {
 	const rows, stepRows = 5000, 100
 	e := openEngineInTempDir(t, o)
 	key := func(i int) string { return fmt.Sprintf("%06d", i) }

@@ -8,9 +8,9 @@ import (
 const (
 	// firstChunkBytes is the size of an arena's first chunk. Later chunks double in size, up to maxChunkBytes.
 	firstChunkBytes, maxChunkBytes = 4 << 10, 256 << 10
-	// dedicatedChunkThresholdBytes is the row size at or above which a row is stored in an arena chunk of its
+	// minRowBytesForOwnChunk is the row size at or above which a row is stored in an arena chunk of its
 	// own.
-	dedicatedChunkThresholdBytes = maxChunkBytes / 8
+	minRowBytesForOwnChunk = maxChunkBytes / 8
 	// maxRowHeaderBytes is the maximum size of the length fields that precede a row's key and value in an
 	// arena.
 	maxRowHeaderBytes = 2 * binary.MaxVarintLen64
@@ -28,7 +28,7 @@ type arenaAllocation struct {
 // rowArena stores the bytes of a space's rows in large chunks, so that the garbage collector sees millions of
 // rows as a few pointer-free objects. Written bytes are immutable, so readers can retain slices of them
 // without a lock; such slices keep the chunk alive. When too few rows of a chunk are still live,
-// versionedTable.evacuateSparseChunks moves them to another chunk, as in a log-structured file system.
+// versionedTable.compactFragmentedChunks moves them to another chunk, as in a log-structured file system.
 //
 //	row      = full | revision
 //	full     = key length<<2 uvarint | value length uvarint | key | value
@@ -54,9 +54,9 @@ type rowArena struct {
 	freeChunkIndexes []uint32
 	// activeChunkIndex is the index of the chunk to which rows are appended.
 	activeChunkIndex uint32
-	// sparseChunkIndexes lists, without duplicates, the fragmented chunks whose live rows are waiting to be
+	// fragmentedChunkIndexes lists, without duplicates, the fragmented chunks whose live rows are waiting to be
 	// moved elsewhere so that the chunk can be freed.
-	sparseChunkIndexes []uint32
+	fragmentedChunkIndexes []uint32
 	// preallocatedChunkCh delivers the memory for the next chunk, which a background goroutine allocates in
 	// advance. It is nil until the arena's chunks have reached their maximum size.
 	preallocatedChunkCh chan []byte
@@ -73,7 +73,7 @@ type arenaChunk struct {
 	hasBaseRevision bool
 	// isQueuedForCompaction is true while the chunk is listed in rowArena.fragmentedChunkIndexes. Only the
 	// goroutine that writes to the engine uses this field and the ones below.
-	isQueuedForEvacuation bool
+	isQueuedForCompaction bool
 	// usedBytes is the size of all rows written to the chunk, and liveBytes is the size of those that are
 	// still needed. Invariant: 0 <= liveBytes <= usedBytes <= len(data).
 	usedBytes, liveBytes int
@@ -81,8 +81,8 @@ type arenaChunk struct {
 
 const (
 	rowEncodingFullKey = iota
-	rowEncodingMainRevision
-	rowEncodingSubRevision
+	rowEncodingMainRevisionOnly
+	rowEncodingMainAndSubRevision
 	rowEncodingTagBits = 2
 )
 
@@ -98,7 +98,7 @@ func (h *rowArena) chunkAt(chunkIndex uint32) *arenaChunk { return &(*h.chunks.L
 func (h *rowArena) appendRow(key, value []byte) arenaAllocation {
 	size := maxRowHeaderBytes + len(key) + len(value)
 	p := arenaLocation{chunkIndex: h.activeChunkIndex}
-	if size >= dedicatedChunkThresholdBytes {
+	if size >= minRowBytesForOwnChunk {
 		p.chunkIndex = h.addChunk(size)
 	} else if len(*h.chunks.Load()) == 0 || size > len(h.chunkAt(h.activeChunkIndex).data)-h.chunkAt(h.activeChunkIndex).usedBytes {
 		previous := h.activeChunkIndex
@@ -106,7 +106,7 @@ func (h *rowArena) appendRow(key, value []byte) arenaAllocation {
 		p.chunkIndex = h.activeChunkIndex
 		// The active chunk is never reclaimed. Now that the previous chunk is no longer active, reclaim it if
 		// it is mostly garbage.
-		h.freeOrQueueSparseChunk(previous)
+		h.reclaimChunkIfMostlyGarbage(previous)
 	}
 	c := h.chunkAt(p.chunkIndex)
 	p.offsetInChunk = uint32(c.usedBytes)
@@ -133,9 +133,9 @@ func (c *arenaChunk) appendRow(b, key, value []byte) []byte {
 		return append(append(b, key...), value...)
 	}
 	if n.subRevisionAndTombstone == 0 {
-		b = binary.AppendUvarint(b, delta<<rowEncodingTagBits|rowEncodingMainRevision)
+		b = binary.AppendUvarint(b, delta<<rowEncodingTagBits|rowEncodingMainRevisionOnly)
 	} else {
-		b = binary.AppendUvarint(b, delta<<rowEncodingTagBits|rowEncodingSubRevision)
+		b = binary.AppendUvarint(b, delta<<rowEncodingTagBits|rowEncodingMainAndSubRevision)
 		b = binary.AppendUvarint(b, n.subRevisionAndTombstone)
 	}
 	b = binary.AppendUvarint(b, uint64(len(value)))
@@ -159,7 +159,7 @@ func (h *rowArena) decodeRowAt(p arenaLocation, buf *revisionKeyBuffer) (key, va
 		return b[k:v:v], b[v:size:size], size
 	}
 	id := revisionKey{mainRevision: c.baseMainRevision + zigzagDecode(head>>rowEncodingTagBits), prefix: c.baseKeyPrefix}
-	if head&(1<<rowEncodingTagBits-1) == rowEncodingSubRevision {
+	if head&(1<<rowEncodingTagBits-1) == rowEncodingMainAndSubRevision {
 		sub, m := binary.Uvarint(b[n:])
 		id.subRevisionAndTombstone = sub
 		n += m
@@ -225,23 +225,23 @@ func (h *rowArena) addChunk(size int) uint32 {
 // the row's chunk.
 func (h *rowArena) markRowAsGarbage(p arenaLocation, size int) {
 	h.chunkAt(p.chunkIndex).liveBytes -= size
-	h.freeOrQueueSparseChunk(p.chunkIndex)
+	h.reclaimChunkIfMostlyGarbage(p.chunkIndex)
 }
 
 // reclaimChunkIfMostlyGarbage frees a chunk that has no live rows. If less than half of the chunk is live, it
 // queues the chunk for compaction instead.
-func (h *rowArena) freeOrQueueSparseChunk(chunkIndex uint32) {
+func (h *rowArena) reclaimChunkIfMostlyGarbage(chunkIndex uint32) {
 	if int(chunkIndex) >= len(*h.chunks.Load()) {
 		return
 	}
 	c := h.chunkAt(chunkIndex)
 	switch {
 	case chunkIndex == h.activeChunkIndex || c.data == nil:
-	case c.liveBytes == 0 && !c.isQueuedForEvacuation:
+	case c.liveBytes == 0 && !c.isQueuedForCompaction:
 		h.freeChunk(chunkIndex)
-	case c.liveBytes < c.usedBytes/2 && !c.isQueuedForEvacuation:
-		c.isQueuedForEvacuation = true
-		h.sparseChunkIndexes = append(h.sparseChunkIndexes, chunkIndex)
+	case c.liveBytes < c.usedBytes/2 && !c.isQueuedForCompaction:
+		c.isQueuedForCompaction = true
+		h.fragmentedChunkIndexes = append(h.fragmentedChunkIndexes, chunkIndex)
 	}
 }
 
@@ -249,9 +249,9 @@ func (h *rowArena) freeOrQueueSparseChunk(chunkIndex uint32) {
 // out, so that the chunk can be freed.
 func (h *rowArena) queueFragmentedChunks() {
 	for i := range uint32(len(*h.chunks.Load())) {
-		if c := h.chunkAt(i); i != h.activeChunkIndex && !c.isQueuedForEvacuation && c.liveBytes < c.usedBytes-c.usedBytes/8 {
-			c.isQueuedForEvacuation = true
-			h.sparseChunkIndexes = append(h.sparseChunkIndexes, i)
+		if c := h.chunkAt(i); i != h.activeChunkIndex && !c.isQueuedForCompaction && c.liveBytes < c.usedBytes-c.usedBytes/8 {
+			c.isQueuedForCompaction = true
+			h.fragmentedChunkIndexes = append(h.fragmentedChunkIndexes, i)
 		}
 	}
 }

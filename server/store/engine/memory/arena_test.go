@@ -135,7 +135,7 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 			}
 		}
 	}
-	for steps := 0; len(s.arena.sparseChunkIndexes) > 0 || steps == 0; steps++ {
+	for steps := 0; len(s.arena.fragmentedChunkIndexes) > 0 || steps == 0; steps++ {
 		apply(t, e, garbage)
 		garbage = func(*engine.Batch) {}
 		now, moved := places(), 0
@@ -144,7 +144,7 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 				moved += valueBytes
 			}
 		}
-		if before = now; moved > gcMoveBytesPerApply+2*valueBytes {
+		if before = now; moved > maxRelocatedBytesPerApply+2*valueBytes {
 			t.Fatalf("step %d moved %d bytes", steps, moved)
 		}
 	}

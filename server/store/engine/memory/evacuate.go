@@ -2,27 +2,27 @@ package memory
 
 import "slices"
 
-// evacuateSparseChunks moves the live rows out of the fragmented chunks that the arena has queued, and frees
+// compactFragmentedChunks moves the live rows out of the fragmented chunks that the arena has queued, and frees
 // those chunks. It examines at most limit rows, stops after moving maxBytes, and reports whether more work
 // remains.
-func (s *versionedTable) evacuateSparseChunks(limit, maxBytes int) (more bool) {
+func (s *versionedTable) compactFragmentedChunks(limit, maxBytes int) (more bool) {
 	h := s.arena
 	var buf revisionKeyBuffer
-	for ; len(h.sparseChunkIndexes) > 0; limit-- {
+	for ; len(h.fragmentedChunkIndexes) > 0; limit-- {
 		if limit == 0 || maxBytes <= 0 {
 			return true
 		}
-		chunkIndex := h.sparseChunkIndexes[0]
+		chunkIndex := h.fragmentedChunkIndexes[0]
 		c := h.chunkAt(chunkIndex)
-		if c.liveBytes == 0 || s.evacuationOffset == c.usedBytes {
-			h.sparseChunkIndexes, s.evacuationOffset = slices.Delete(h.sparseChunkIndexes, 0, 1), 0
+		if c.liveBytes == 0 || s.chunkCompactionOffset == c.usedBytes {
+			h.fragmentedChunkIndexes, s.chunkCompactionOffset = slices.Delete(h.fragmentedChunkIndexes, 0, 1), 0
 			h.freeChunk(chunkIndex)
 			continue
 		}
-		p := arenaLocation{chunkIndex, uint32(s.evacuationOffset)}
+		p := arenaLocation{chunkIndex, uint32(s.chunkCompactionOffset)}
 		key, value, size := h.decodeRowAt(p, &buf)
-		s.evacuationOffset += size
-		if r, newest := s.versionStoredAt(key, p); r != nil {
+		s.chunkCompactionOffset += size
+		if r, newest := s.findVersionByLocation(key, p); r != nil {
 			to := h.appendRow(key, value)
 			r.arenaLocation = to.arenaLocation
 			maxBytes -= size
@@ -35,9 +35,9 @@ func (s *versionedTable) evacuateSparseChunks(limit, maxBytes int) (more bool) {
 	return false
 }
 
-// versionStoredAt returns the version of key that is stored at arena location p, or nil if that version is no
+// findVersionByLocation returns the version of key that is stored at arena location p, or nil if that version is no
 // longer needed. newest reports whether it is the key's latest version.
-func (s *versionedTable) versionStoredAt(key []byte, p arenaLocation) (r *rowVersion, newest bool) {
+func (s *versionedTable) findVersionByLocation(key []byte, p arenaLocation) (r *rowVersion, newest bool) {
 	r = s.latestVersions.get(key)
 	if r == nil || r.arenaLocation == p {
 		return r, true

@@ -74,10 +74,10 @@ type memoryEngine struct {
 	snapshotFileBytes atomic.Int64
 
 	openSnapshots snapshotSet
-	// currentApply and batchAllocations are working memory that Apply reuses for each batch, to avoid
+	// reusableApplyContext and batchAllocations are working memory that Apply reuses for each batch, to avoid
 	// allocating.
-	currentApply     applyContext
-	batchAllocations []arenaAllocation
+	reusableApplyContext applyContext
+	batchAllocations     []arenaAllocation
 }
 
 // gcRowsPerApply is how many obsolete row versions each Apply may garbage-collect, in addition to four for
@@ -87,11 +87,11 @@ const gcRowsPerApply = 128
 // maxRelocatedBytesPerApply limits how many bytes of live rows each Apply moves out of fragmented arena
 // chunks, because the move blocks requests. Apply raises the limit by the size of its batch, so that garbage
 // collection keeps up with large puts.
-const gcMoveBytesPerApply = 1 << 20
+const maxRelocatedBytesPerApply = 1 << 20
 
 // maxReusableAllocationSliceCap is the largest capacity at which Apply reuses the batchAllocations slice. A
 // larger slice is dropped to free its memory.
-const maxRetainedAllocations = 16 << 10
+const maxReusableAllocationSliceCap = 16 << 10
 
 // Apply writes a batch atomically.
 func (e *memoryEngine) Apply(b *engine.Batch) error {
@@ -119,7 +119,7 @@ func (e *memoryEngine) Apply(b *engine.Batch) error {
 		}
 		return nil
 	})
-	e.collectGarbage(w, gcRowsPerApply+4*b.Len(), gcMoveBytesPerApply+b.SizeBytes())
+	e.collectGarbage(w, gcRowsPerApply+4*b.Len(), maxRelocatedBytesPerApply+b.SizeBytes())
 	return nil
 }
 
@@ -127,7 +127,7 @@ func (e *memoryEngine) Apply(b *engine.Batch) error {
 // rows until Apply inserts them into the B+ tree. If the batch refers to an unknown space, copyRowsToArenas
 // discards the copied rows and returns an error.
 func (e *memoryEngine) copyRowsToArenas(b *engine.Batch) error {
-	if cap(e.batchAllocations) > maxRetainedAllocations {
+	if cap(e.batchAllocations) > maxReusableAllocationSliceCap {
 		e.batchAllocations = nil
 	}
 	e.batchAllocations = e.batchAllocations[:0]
@@ -164,8 +164,8 @@ func (e *memoryEngine) discardCopiedRows(b *engine.Batch) {
 // caller must hold mu for writing.
 func (e *memoryEngine) beginBatch() *applyContext {
 	e.lastBatchSeq++
-	e.currentApply = applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(e.currentApply.openSnapshotSeqs[:0])}
-	return &e.currentApply
+	e.reusableApplyContext = applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(e.reusableApplyContext.openSnapshotSeqs[:0])}
+	return &e.reusableApplyContext
 }
 
 func (e *memoryEngine) collectGarbage(w *applyContext, limit, maxBytes int) (more bool) {
@@ -185,7 +185,7 @@ func (e *memoryEngine) Size(int64) engine.SpaceUsage {
 		size.TotalBytes += s.totalBytes()
 		size.UsedBytes += s.usedBytes()
 	}
-	size.AllowedUnusedBytes = size.UsedBytes / 4
+	size.QuotaExemptUnusedBytes = size.UsedBytes / 4
 	return size
 }
 
@@ -231,7 +231,7 @@ func (e *memoryEngine) defragmentStep(first bool) (more bool, err error) {
 			s.arena.queueFragmentedChunks()
 		}
 	}
-	return e.collectGarbage(&applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(nil)}, gcRowsPerApply, gcMoveBytesPerApply), nil
+	return e.collectGarbage(&applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(nil)}, gcRowsPerApply, maxRelocatedBytesPerApply), nil
 }
 
 // Close frees the rows. Open snapshots return ErrClosed afterwards.

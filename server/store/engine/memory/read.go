@@ -16,20 +16,20 @@ const (
 	maxKeysPerReadLock = 256
 )
 
-// latestSeq is the largest possible batch sequence number. A read at latestSeq sees the latest version of
+// maxBatchSeq is the largest possible batch sequence number. A read at maxBatchSeq sees the latest version of
 // every row.
-const latestSeq = seqMask
+const maxBatchSeq = batchSeqMask
 
 // Get reads the latest value of a key.
 func (e *memoryEngine) Get(s engine.Space, key []byte) ([]byte, bool, error) {
-	return e.getAtSeq(s, key, latestSeq)
+	return e.getAtSeq(s, key, maxBatchSeq)
 }
 
 // GetMany reads several keys from one consistent view. It does not copy values, so it always looks up all
 // keys.
 func (e *memoryEngine) GetMany(s engine.Space, keys, values [][]byte, _ *engine.ScratchAllocator) (int, error) {
 	if len(keys) <= maxKeysPerReadLock {
-		return len(keys), e.getManyAtSeq(s, keys, values, latestSeq)
+		return len(keys), e.getManyAtSeq(s, keys, values, maxBatchSeq)
 	}
 	snap, err := e.openSnapshot()
 	if err != nil {
@@ -58,7 +58,7 @@ func (e *memoryEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int,
 	n := max(min(maxRows, maxScanBatchRows), 1)
 	rows, buffers := make([]keyValue, 0, n), make([]revisionKeyBuffer, n)
 	for bytes := 0; ; {
-		if rows, from, err = e.scanNextRows(s, rows[:0], buffers, from, to, latestSeq, n); err != nil {
+		if rows, from, err = e.scanNextRows(s, rows[:0], buffers, from, to, maxBatchSeq, n); err != nil {
 			return nil, err
 		}
 		for _, r := range rows {

@@ -17,12 +17,12 @@ const (
 	tombstoneFlag = 1 << 63
 	// hasOlderVersionsFlag marks a row that has older versions in versionedTable.olderVersionsByKey.
 	hasOlderVersionsFlag = 1 << 62
-	seqMask              = hasOlderVersionsFlag - 1
+	batchSeqMask         = hasOlderVersionsFlag - 1
 
-	rowBytes = int64(unsafe.Sizeof(rowVersion{}))
+	rowVersionStructBytes = int64(unsafe.Sizeof(rowVersion{}))
 )
 
-func (r *rowVersion) batchSeq() uint64       { return r.batchSeqAndFlags & seqMask }
+func (r *rowVersion) batchSeq() uint64       { return r.batchSeqAndFlags & batchSeqMask }
 func (r *rowVersion) isTombstone() bool      { return r.batchSeqAndFlags&tombstoneFlag != 0 }
 func (r *rowVersion) hasOlderVersions() bool { return r.batchSeqAndFlags&hasOlderVersionsFlag != 0 }
 

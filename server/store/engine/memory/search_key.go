@@ -47,12 +47,12 @@ func (s *separatorKey) compare(key *searchKey) int {
 // interpolateKeyIndex estimates the index of target among n evenly distributed values from low to high. Each
 // value stands for a key, and consists of bytes 4 to 11 of that key. The estimate is only the starting point
 // of a search, so it need not be exact.
-func interpolateKeyIndex(low, high uint64, n int, head uint64) int {
+func interpolateKeyIndex(low, high uint64, n int, target uint64) int {
 	switch {
-	case head <= low:
+	case target <= low:
 		return 0
-	case head >= high:
+	case target >= high:
 		return n - 1
 	}
-	return min(int(float64(head-low)*float64(n-1)/float64(high-low)), n-1)
+	return min(int(float64(target-low)*float64(n-1)/float64(high-low)), n-1)
 }

@@ -229,7 +229,7 @@ func TestFlushReportsEveryFailure(t *testing.T) {
 		if err := e.Flush(); !errors.Is(err, errDisk) {
 			t.Errorf("%s: got %v, want %v", step, err, errDisk)
 		}
-		if n := len(e.openSnapshots.refCountsInSeqOrder); n != 0 {
+		if n := len(e.openSnapshots.sortedRefCounts); n != 0 {
 			t.Errorf("%s: the failed flush left %d snapshots open", step, n)
 		}
 	}

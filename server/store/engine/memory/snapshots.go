@@ -9,9 +9,9 @@ import (
 // snapshotSet tracks the open snapshots by the sequence number of the last batch that each can see.
 type snapshotSet struct {
 	mu sync.Mutex
-	// refCountsInSeqOrder counts the open snapshots at each batch sequence number, in ascending order of
+	// sortedRefCounts counts the open snapshots at each batch sequence number, in ascending order of
 	// sequence number.
-	refCountsInSeqOrder []snapshotRefCount
+	sortedRefCounts []snapshotRefCount
 }
 
 type snapshotRefCount struct {
@@ -24,26 +24,26 @@ type snapshotRefCount struct {
 func (s *snapshotSet) add(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n := len(s.refCountsInSeqOrder); n > 0 && s.refCountsInSeqOrder[n-1].batchSeq == seq {
-		s.refCountsInSeqOrder[n-1].refCount++
+	if n := len(s.sortedRefCounts); n > 0 && s.sortedRefCounts[n-1].batchSeq == seq {
+		s.sortedRefCounts[n-1].refCount++
 		return
 	}
-	s.refCountsInSeqOrder = append(s.refCountsInSeqOrder, snapshotRefCount{seq, 1})
+	s.sortedRefCounts = append(s.sortedRefCounts, snapshotRefCount{seq, 1})
 }
 
 func (s *snapshotSet) remove(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := s.lowerBound(seq)
-	if s.refCountsInSeqOrder[i].refCount--; s.refCountsInSeqOrder[i].refCount == 0 {
-		s.refCountsInSeqOrder = slices.Delete(s.refCountsInSeqOrder, i, i+1)
+	if s.sortedRefCounts[i].refCount--; s.sortedRefCounts[i].refCount == 0 {
+		s.sortedRefCounts = slices.Delete(s.sortedRefCounts, i, i+1)
 	}
 }
 
-// lowerBound returns the index of the first element of refCountsInSeqOrder whose sequence number is at least
+// lowerBound returns the index of the first element of sortedRefCounts whose sequence number is at least
 // seq.
 func (s *snapshotSet) lowerBound(seq uint64) int {
-	return sort.Search(len(s.refCountsInSeqOrder), func(i int) bool { return s.refCountsInSeqOrder[i].batchSeq >= seq })
+	return sort.Search(len(s.sortedRefCounts), func(i int) bool { return s.sortedRefCounts[i].batchSeq >= seq })
 }
 
 // appendOpenSeqs appends the sequence numbers of all open snapshots to dst, so that Apply can decide which
@@ -52,7 +52,7 @@ func (s *snapshotSet) lowerBound(seq uint64) int {
 func (s *snapshotSet) appendOpenSeqs(dst []uint64) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, o := range s.refCountsInSeqOrder {
+	for _, o := range s.sortedRefCounts {
 		dst = append(dst, o.batchSeq)
 	}
 	return dst

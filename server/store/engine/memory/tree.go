@@ -24,7 +24,7 @@ const (
 	// maxNodeChildren is the fan-out of an inner node.
 	maxNodeChildren = 64
 
-	leafBytes = int64(unsafe.Sizeof(leafNode{}))
+	leafNodeStructBytes = int64(unsafe.Sizeof(leafNode{}))
 )
 
 type leafNode struct {

@@ -19,7 +19,7 @@ type versionedTable struct {
 	liveRowCount, liveKeyValueBytes, liveArenaBytes int64
 	// chunkCompactionOffset is the offset of the next row to move out of the chunk that
 	// compactFragmentedChunks is emptying.
-	evacuationOffset int
+	chunkCompactionOffset int
 }
 
 type supersededVersion struct {
@@ -87,7 +87,7 @@ func (w *applyContext) isVisibleToSnapshot(seq, next uint64) bool {
 // value there.
 func (s *versionedTable) put(w *applyContext, p arenaAllocation, key, value []byte) {
 	r := rowVersion{p.arenaLocation, w.batchSeq}
-	s.adjustLiveTotals(1, len(key)+len(value), p.sizeBytes)
+	s.updateLiveRowStats(1, len(key)+len(value), p.sizeBytes)
 	if s.latestVersions.tryAppend(key, r) {
 		return
 	}
@@ -107,9 +107,9 @@ func (s *versionedTable) put(w *applyContext, p arenaAllocation, key, value []by
 	}
 }
 
-// adjustLiveTotals updates the table's count and sizes of live rows for one row, which was added if n is 1
+// updateLiveRowStats updates the table's count and sizes of live rows for one row, which was added if n is 1
 // and removed if n is -1.
-func (s *versionedTable) adjustLiveTotals(n, dataBytes, arenaBytes int) {
+func (s *versionedTable) updateLiveRowStats(n, dataBytes, arenaBytes int) {
 	s.liveRowCount += int64(n)
 	s.liveKeyValueBytes += int64(n * dataBytes)
 	s.liveArenaBytes += int64(n * arenaBytes)
@@ -151,7 +151,7 @@ func (s *versionedTable) supersedeVersion(w *applyContext, key []byte, old *rowV
 	if !old.isTombstone() {
 		var buf revisionKeyBuffer
 		key, value, size := s.arena.decodeRowAt(old.arenaLocation, &buf)
-		s.adjustLiveTotals(-1, len(key)+len(value), size)
+		s.updateLiveRowStats(-1, len(key)+len(value), size)
 	}
 	var versions []rowVersion
 	if old.hasOlderVersions() {
@@ -209,7 +209,7 @@ func (s *versionedTable) collectGarbage(w *applyContext, limit, maxBytes int) (m
 		}
 		s.collectOldVersionsOfKey(w, []byte(s.supersededVersions.pop().key))
 	}
-	return s.evacuateSparseChunks(limit, maxBytes) || more
+	return s.compactFragmentedChunks(limit, maxBytes) || more
 }
 
 func (s *versionedTable) collectOldVersionsOfKey(w *applyContext, key []byte) {
@@ -294,7 +294,9 @@ const rangeDeleteBatchRows = 256
 
 // totalBytes returns the memory that the table's arena and B+ tree leaves occupy, including garbage.
 func (s *versionedTable) totalBytes() int64 {
-	return s.arena.totalBytes.Load() + int64(s.latestVersions.leafCount)*leafBytes
+	return s.arena.totalBytes.Load() + int64(s.latestVersions.leafCount)*leafNodeStructBytes
 }
 
-func (s *versionedTable) usedBytes() int64 { return s.liveArenaBytes + s.liveRowCount*rowBytes }
+func (s *versionedTable) usedBytes() int64 {
+	return s.liveArenaBytes + s.liveRowCount*rowVersionStructBytes
+}

@@ -103,7 +103,7 @@ func TestDeletedRowsAreFreedWithTheirSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	apply(t, e, func(b *engine.Batch) { b.DeleteRange(engine.RevisionsSpace, nil, nil) })
-	if size := e.Size(0); size.UsedBytes != 0 || size.TotalBytes < before.UsedBytes-rows*rowBytes {
+	if size := e.Size(0); size.UsedBytes != 0 || size.TotalBytes < before.UsedBytes-rows*rowVersionStructBytes {
 		t.Errorf("with the rows deleted and a snapshot open the size is %+v, before %+v", size, before)
 	}
 	if err := s.Close(); err != nil {
@@ -115,7 +115,7 @@ func TestDeletedRowsAreFreedWithTheirSnapshot(t *testing.T) {
 	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 || e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount != 0 {
 		t.Errorf("kept %d versions of %d keys, %d notes and %d rows", v, k, r, e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount)
 	}
-	if got, most := e.Size(0).TotalBytes, int64(engine.SpaceCount)*(leafBytes+maxChunkBytes); got > most {
+	if got, most := e.Size(0).TotalBytes, int64(engine.SpaceCount)*(leafNodeStructBytes+maxChunkBytes); got > most {
 		t.Errorf("the empty engine takes %d bytes, want at most %d", got, most)
 	}
 }

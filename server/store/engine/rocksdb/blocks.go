@@ -14,19 +14,19 @@ import (
 // reuse by the next memtable. Unused blocks are returned to the OS within twice this time.
 const arenaBlockRetentionTime = 3 * time.Second
 
-// isBlockReleaseScheduled is true while a call to runArenaBlockRelease is scheduled.
-var isBlockReleaseScheduled atomic.Bool
+// isArenaBlockReleaseScheduled is true while a call to runArenaBlockRelease is scheduled.
+var isArenaBlockReleaseScheduled atomic.Bool
 
 // scheduleArenaBlockRelease starts a timer that frees unused memtable memory, unless the timer is already
 // running. It is called after every write and flush, because either may cause RocksDB to discard a memtable.
 func scheduleArenaBlockRelease() {
-	if !isBlockReleaseScheduled.Load() && !isBlockReleaseScheduled.Swap(true) {
+	if !isArenaBlockReleaseScheduled.Load() && !isArenaBlockReleaseScheduled.Swap(true) {
 		time.AfterFunc(arenaBlockRetentionTime, runArenaBlockRelease)
 	}
 }
 
 func runArenaBlockRelease() {
-	isBlockReleaseScheduled.Store(false)
+	isArenaBlockReleaseScheduled.Store(false)
 	if freeUnusedArenaBlocks() > 0 {
 		scheduleArenaBlockRelease()
 	}

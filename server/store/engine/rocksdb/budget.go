@@ -55,16 +55,16 @@ func (b *SharedBudget) SetShareCount(parts int) error {
 	b.shareCount = parts
 	var errs []error
 	for e, o := range b.openerByEngine {
-		errs = append(errs, e.applyBudgetShare(o.optionsForShare(parts)))
+		errs = append(errs, e.updateResourceLimits(o.perEngineOptions(parts)))
 	}
 	return errors.Join(errs...)
 }
 
-// optionsForShare returns the options and compaction limits of one engine when the SharedBudget is divided
+// perEngineOptions returns the options and compaction limits of one engine when the SharedBudget is divided
 // equally among the given number of engines.
-func (o Opener) optionsForShare(parts int) (Options, compactionLimits) {
-	o.Options.WriteBufferBytes = max(o.Options.WriteBufferBytes/int64(parts), minWriteBufferBytes)
-	return o.Options, compactionLimitsForVolume(o.VolumeBytes / int64(parts))
+func (o Opener) perEngineOptions(engineCount int) (Options, compactionLimits) {
+	o.Options.WriteBufferBytes = max(o.Options.WriteBufferBytes/int64(engineCount), minWriteBufferBytes)
+	return o.Options, compactionLimitsForVolume(o.VolumeBytes / int64(engineCount))
 }
 
 // acquireBlockCache returns the budget's current share count and the shared block cache, for an engine that
@@ -88,7 +88,7 @@ func (b *SharedBudget) registerEngine(e *rocksEngine, o Opener, parts int) error
 		return nil
 	}
 	// The share count changed while the engine was being opened, so update the engine's limits.
-	return e.applyBudgetShare(o.optionsForShare(b.shareCount))
+	return e.updateResourceLimits(o.perEngineOptions(b.shareCount))
 }
 
 // releaseEngine records that an engine was closed. e is nil if the engine failed to open.
@@ -103,7 +103,7 @@ func (b *SharedBudget) releaseEngine(e *rocksEngine) {
 
 // updateResourceLimits changes the memtable size and compaction limits of an open engine, after its share of
 // the SharedBudget has changed.
-func (e *rocksEngine) applyBudgetShare(o Options, p compactionLimits) error {
+func (e *rocksEngine) updateResourceLimits(o Options, p compactionLimits) error {
 	if !e.callGate.tryEnter() {
 		return nil // the engine is closed
 	}

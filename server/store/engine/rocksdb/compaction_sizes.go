@@ -23,7 +23,7 @@ type compactionLimits struct {
 const (
 	// volumeToCompactionSizeRatio is the size of the volume divided by the disk space that one RocksDB
 	// compaction may use for its output files.
-	compactionVolumeDivisor = 32
+	volumeToCompactionSizeRatio = 32
 	// minCompactionBytes is the lower bound on the disk space that one RocksDB compaction may use, however
 	// small the volume is. A lower limit would only cause more compactions.
 	minCompactionBytes = 2 << 20
@@ -41,7 +41,7 @@ func compactionLimitsForVolume(volumeBytes int64) compactionLimits {
 	if volumeBytes == 0 {
 		return defaultCompactionLimits
 	}
-	limit := max(volumeBytes/compactionVolumeDivisor, minCompactionBytes)
+	limit := max(volumeBytes/volumeToCompactionSizeRatio, minCompactionBytes)
 	return compactionLimits{
 		targetFileBytes:    min(limit/4, defaultCompactionLimits.targetFileBytes),
 		baseLevelBytes:     min(limit, defaultCompactionLimits.baseLevelBytes),

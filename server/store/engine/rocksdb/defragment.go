@@ -17,7 +17,7 @@ import (
 
 // minFreeBytesDuringDefrag is the minimum disk space that defragmentation leaves free, except on a very small
 // volume.
-const minDefragReserveBytes = 16 << 20
+const minFreeBytesDuringDefrag = 16 << 20
 
 // noSpaceRecoveryTimeout is how long Defragment waits for RocksDB to accept compactions again after the
 // volume was full. RocksDB rechecks the free space every five seconds.
@@ -52,7 +52,7 @@ func (e *rocksEngine) compactAll(rowBytes int64) error {
 	// Add 25%, because RocksDB rewrites whole SST files and so may exceed its limit.
 	maxRewriteBytes := p.maxCompactionBytes + p.maxCompactionBytes/4
 	need := min(size.toSpaceUsage(rowBytes).UsedBytes, maxRewriteBytes) + size.memtableBytes
-	reserve := min(minDefragReserveBytes+need/8, p.reservedFreeBytes)
+	reserve := min(minFreeBytesDuringDefrag+need/8, p.reservedFreeBytes)
 	if free := e.native.volumeFreeBytes(); free < need+reserve {
 		return noSpaceError(need+reserve, free)
 	}
@@ -81,8 +81,8 @@ func noSpaceError(need, free int64) error {
 		engine.ErrNoSpace, missing, (need+mib-1)/mib, free/mib)
 }
 
-// tolerateFullVolume configures opts so that the database stays usable after a compaction runs out of space.
-func tolerateFullVolume(opts *grocksdb.Options) error {
+// keepUsableAfterDiskFull configures opts so that the database stays usable after a compaction runs out of space.
+func keepUsableAfterDiskFull(opts *grocksdb.Options) error {
 	c := (*C.rocksdb_options_t)(extractCPointer(opts))
 	if c == nil {
 		return errors.New("grocksdb.Options has no field named c")

@@ -84,7 +84,7 @@ func TestDefragmentWithoutFreeSpace(t *testing.T) {
 		}
 	}
 	fill(t, e, 100, 110)
-	if got := e.Size(110 << 20); got.UsedBytes < 100<<20 || got.AllowedUnusedBytes > 30<<20 {
+	if got := e.Size(110 << 20); got.UsedBytes < 100<<20 || got.QuotaExemptUnusedBytes > 30<<20 {
 		t.Errorf("size %+v", got)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// loadChunkBytes is the size of the chunks in which rows are passed to RocksDB.
-const loadChunkBytes = 256 << 10
+// bulkLoadChunkBytes is the size of the chunks in which rows are passed to RocksDB.
+const bulkLoadChunkBytes = 256 << 10
 
 // BulkLoad writes SST files directly, bypassing the memtables, and ingests them in one step. Each partition
 // has its own files and goroutine, because writing the files is most of the work.
@@ -95,7 +95,7 @@ type partitionLoader struct {
 var errOtherPartitionFailed = errors.New("bulk load canceled because another partition failed")
 
 func (l *partitionLoader) loadRows(rows engine.LoadPartition) error {
-	l.pendingRows = make([]byte, 0, loadChunkBytes)
+	l.pendingRows = make([]byte, 0, bulkLoadChunkBytes)
 	if err := rows(l.addRow); err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (l *partitionLoader) loadRows(rows engine.LoadPartition) error {
 }
 
 func (l *partitionLoader) addRow(key, value []byte) error {
-	if len(l.pendingRows) > 0 && len(l.pendingRows)+rowHeaderBytes+len(key)+len(value) > loadChunkBytes {
+	if len(l.pendingRows) > 0 && len(l.pendingRows)+rowHeaderBytes+len(key)+len(value) > bulkLoadChunkBytes {
 		if err := l.writePendingRows(); err != nil {
 			return err
 		}
@@ -126,8 +126,8 @@ func (l *partitionLoader) writePendingRows() error {
 	}
 	var text *C.char
 	C.ms_load_rows(l.nativeLoader, bytesAsCChars(l.pendingRows), C.size_t(len(l.pendingRows)), &text)
-	if cap(l.pendingRows) > loadChunkBytes { // the buffer grew for one large row, so release it
-		l.pendingRows = make([]byte, 0, loadChunkBytes)
+	if cap(l.pendingRows) > bulkLoadChunkBytes { // the buffer grew for one large row, so release it
+		l.pendingRows = make([]byte, 0, bulkLoadChunkBytes)
 	}
 	l.pendingRows = l.pendingRows[:0]
 	return consumeCError(text)

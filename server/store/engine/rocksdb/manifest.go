@@ -110,7 +110,7 @@ func findCorruptRecordInBlock(block []byte, isLast bool) int {
 			return at
 		}
 		if n > len(rest) {
-			if !isLast || isCorruptTail(rest) {
+			if !isLast || isManifestTailCorrupt(rest) {
 				return at
 			}
 			return -1
@@ -136,10 +136,10 @@ func isValidManifestRecord(block []byte, n int) bool {
 	return binary.LittleEndian.Uint32(block) == (sum>>15|sum<<17)+0xa282ead8
 }
 
-// isCorruptTail reports whether a manifest record that extends beyond the end of the file is corrupt, rather
+// isManifestTailCorrupt reports whether a manifest record that extends beyond the end of the file is corrupt, rather
 // than just cut short by a crash. The record is corrupt if flipping one bit of its length makes it valid, or
 // if a valid record follows it.
-func isCorruptTail(rest []byte) bool {
+func isManifestTailCorrupt(rest []byte) bool {
 	length := binary.LittleEndian.Uint16(rest[4:])
 	for bit := range 16 {
 		if isValidManifestRecord(rest, manifestHeaderBytes+int(length^1<<bit)) {

@@ -48,7 +48,7 @@ func (o Opener) openEngine(dir string, autoCompact bool) (*rocksEngine, error) {
 		b = NewSharedBudget()
 	}
 	parts, cache := b.acquireBlockCache(o.Options)
-	e, err := o.openWithBudgetShare(dir, autoCompact, parts, cache)
+	e, err := o.openWithSharedResources(dir, autoCompact, parts, cache)
 	if err != nil {
 		b.releaseEngine(nil)
 		return nil, err
@@ -59,10 +59,10 @@ func (o Opener) openEngine(dir string, autoCompact bool) (*rocksEngine, error) {
 	return e, nil
 }
 
-// openWithBudgetShare opens the database with 1/parts of the memtable memory and compaction space that the
+// openWithSharedResources opens the database with 1/parts of the memtable memory and compaction space that the
 // member's engines share.
-func (o Opener) openWithBudgetShare(dir string, autoCompact bool, parts int, cache *grocksdb.Cache) (*rocksEngine, error) {
-	part, p := o.optionsForShare(parts)
+func (o Opener) openWithSharedResources(dir string, autoCompact bool, parts int, cache *grocksdb.Cache) (*rocksEngine, error) {
+	part, p := o.perEngineOptions(parts)
 	s, err := newNativeOptions(part, p, cache)
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (o Opener) openWithBudgetShare(dir string, autoCompact bool, parts int, cac
 		return nil, err
 	}
 	families := []*grocksdb.Options{s.dbOptions, s.dbOptions, s.dbOptions}
-	if err := tolerateFullVolume(s.dbOptions); err != nil {
+	if err := keepUsableAfterDiskFull(s.dbOptions); err != nil {
 		return nil, err
 	}
 	barrier, err := newWriteBarrier(s.dbOptions)

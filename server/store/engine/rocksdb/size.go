@@ -14,8 +14,8 @@ import (
 type sizeStats struct {
 	// sstFileBytes and memtableBytes are the sizes of the SST files and of the memtables.
 	sstFileBytes, memtableBytes int64
-	// nonRevisionBytes is the size of the data in all column families except engine.RevisionsSpace.
-	nonRevisionBytes int64
+	// nonRevisionColumnFamilyBytes is the size of the data in all column families except engine.RevisionsSpace.
+	nonRevisionColumnFamilyBytes int64
 	// compressionRatio is the size of the SST files of engine.RevisionsSpace divided by the uncompressed size
 	// of their rows. It is less than 1 if the data compresses.
 	compressionRatio float64
@@ -30,11 +30,11 @@ func (m sizeStats) toSpaceUsage(rowBytes int64) engine.SpaceUsage {
 	total := m.sstFileBytes + m.memtableBytes
 	return engine.SpaceUsage{
 		TotalBytes: total,
-		UsedBytes:  min(total, m.nonRevisionBytes+int64(float64(rowBytes)*m.compressionRatio)),
+		UsedBytes:  min(total, m.nonRevisionColumnFamilyBytes+int64(float64(rowBytes)*m.compressionRatio)),
 		// Unused space is exempt from the quota up to a third of the available disk space, because each byte
 		// is stored up to three times: in the Raft WAL, in an SST file, and in a compaction's output.
 		// Memtables reduce the available space, because they have yet to be flushed.
-		AllowedUnusedBytes: max(m.volumeFreeBytes-m.memtableBytes-m.reservedFreeBytes, 0) / 3,
+		QuotaExemptUnusedBytes: max(m.volumeFreeBytes-m.memtableBytes-m.reservedFreeBytes, 0) / 3,
 	}
 }
 
@@ -96,7 +96,7 @@ func (e *rocksEngine) measureSizeStats(last sizeStats) sizeStats {
 		m.sstFileBytes += property("total-sst-files-size")
 		m.memtableBytes += memory
 		if i != 1+int(engine.RevisionsSpace) {
-			m.nonRevisionBytes += property("estimate-live-data-size") + memory
+			m.nonRevisionColumnFamilyBytes += property("estimate-live-data-size") + memory
 		}
 	}
 	// Recompute the compression ratio only if the total size of the SST files has changed by more than 10%.

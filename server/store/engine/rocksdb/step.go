@@ -63,14 +63,14 @@ type boundedScanResult struct {
 
 // scanBounded copies rows in [from, to) into buf until buf is full or it has examined maxRows rows. It also
 // returns the number of rows examined, including the deleted rows that it skipped.
-func (h *nativeDB) scanBounded(s engine.Space, from, to, buf []byte, maxLooks int) (r boundedScanResult, examined int, err error) {
+func (h *nativeDB) scanBounded(s engine.Space, from, to, buf []byte, maxRows int) (r boundedScanResult, examined int, err error) {
 	toChars := bytesAsCChars(to)
 	if to == nil {
 		toChars = nil
 	}
 	var next, text *C.char
 	var nextLen, need C.size_t
-	looks := C.size_t(max(maxLooks, 1))
+	looks := C.size_t(max(maxRows, 1))
 	r.rowCount = int(C.ms_scan_step(h.db, h.columnFamilies[s], bytesAsCChars(from), C.size_t(len(from)), toChars, C.size_t(len(to)),
 		bytesAsCChars(buf), C.size_t(len(buf)), &looks, &need, &next, &nextLen, &text))
 	if next != nil {

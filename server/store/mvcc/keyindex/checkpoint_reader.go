@@ -157,7 +157,7 @@ func (r *checkpointReader) readKey(d *checkpointEntryDecoder) bool {
 	if d.failed || at.Main > r.header.Revision || k.createRev < 0 || k.createRev > at.Main || k.version < 0 || at.Tombstone && k.lease != 0 {
 		return false
 	}
-	id := r.index.newRecordFromEntry(k)
+	id := r.index.newRecordFromCheckpointEntry(k)
 	r.keysToInsert = append(r.keysToInsert, hashedKey{id, r.index.hashKey(k.key)})
 	r.readKeyCount++
 	if r.pendingLeafKeys.add(id, k.key); len(r.pendingLeafKeys.ids) == fanout {

@@ -7,22 +7,22 @@ const (
 	bucketsPerChunk = 1 << bucketChunkBits
 	// A link in a hash bucket's chain holds a key ID in its low bits and a few bits of the key's hash, the
 	// tag, in its high bits. Comparing tags lets lookups skip most key comparisons.
-	chainLinkTagShift = 28
-	chainLinkIDMask   = 1<<chainLinkTagShift - 1
+	hashTagShift         = 28
+	bucketEntryKeyIDMask = 1<<hashTagShift - 1
 	// MaxKeys is the largest number of keys in an index.
-	MaxKeys = chainLinkIDMask
+	MaxKeys = bucketEntryKeyIDMask
 )
 
-// newChainLink returns the value that refers to a key in a hash bucket's chain: its ID combined with some
+// newBucketEntry returns the value that refers to a key in a hash bucket's chain: its ID combined with some
 // bits of its hash h.
-func newChainLink(id KeyID, h uint64) uint32 {
-	if id > chainLinkIDMask {
+func newBucketEntry(id KeyID, h uint64) uint32 {
+	if id > bucketEntryKeyIDMask {
 		panic("mvcc: the key index cannot hold more than 2^28 keys")
 	}
-	return uint32(id) | chainLinkTag(h)
+	return uint32(id) | hashTagBits(h)
 }
 
-func chainLinkTag(h uint64) uint32 { return uint32(h>>32) &^ chainLinkIDMask }
+func hashTagBits(h uint64) uint32 { return uint32(h>>32) &^ bucketEntryKeyIDMask }
 
 // hashTable finds records by key hash. Each bucket is a chain through keyRecord.nextInBucket, with one record
 // on average. The table grows by linear hashing, one bucket at a time, so no put has to wait for a full
@@ -88,7 +88,7 @@ func (x *Index) addToHashTable(id KeyID, r *keyRecord, h uint64) {
 
 func (x *Index) prependToChain(id KeyID, r *keyRecord, h uint64) {
 	first := x.hashTable.chainHeadForHash(h)
-	r.nextInBucket, *first = *first, newChainLink(id, h)
+	r.nextInBucket, *first = *first, newBucketEntry(id, h)
 }
 
 // splitBucket adds a bucket and moves the records that now hash to it.
@@ -98,7 +98,7 @@ func (x *Index) splitBucket() {
 	t.addBucket()
 	stay, move := t.chainHeadForBucket(from), t.chainHeadForBucket(to)
 	for link := *stay; link != 0; {
-		id := KeyID(link & chainLinkIDMask)
+		id := KeyID(link & bucketEntryKeyIDMask)
 		r := x.record(id)
 		next := r.nextInBucket
 		if t.bucketForHash(x.hashKey(x.keyTable.keyBytes(id))) == from {
@@ -116,8 +116,8 @@ func (x *Index) splitBucket() {
 // removeFromHashTable unlinks a key's record from its hash bucket. h is the hash of the key.
 func (x *Index) removeFromHashTable(id KeyID, h uint64) {
 	at := x.hashTable.chainHeadForHash(h)
-	for KeyID(*at&chainLinkIDMask) != id {
-		at = &x.record(KeyID(*at & chainLinkIDMask)).nextInBucket
+	for KeyID(*at&bucketEntryKeyIDMask) != id {
+		at = &x.record(KeyID(*at & bucketEntryKeyIDMask)).nextInBucket
 	}
 	*at = x.record(id).nextInBucket
 }

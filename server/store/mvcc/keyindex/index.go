@@ -48,7 +48,7 @@ type Index struct {
 	leases leaseTable
 	// pendingDeletes holds the unfinished large deletes, oldest first.
 	pendingDeletes []*pendingDelete
-	// scratchKeyBuffer holds the result of the last scratchKey call.
+	// scratchKeyBuffer holds the result of the last keyInScratchBuffer call.
 	scratchKeyBuffer []byte
 }
 
@@ -72,10 +72,10 @@ func (x *Index) Find(key []byte) KeyID { return x.findWithHash(key, x.hashKey(ke
 func (x *Index) hashKey(key []byte) uint64 { return maphash.Bytes(x.hashSeed, key) }
 
 func (x *Index) findWithHash(key []byte, h uint64) KeyID {
-	tag := chainLinkTag(h)
+	tag := hashTagBits(h)
 	for link := *x.hashTable.chainHeadForHash(h); link != 0; {
-		id := KeyID(link & chainLinkIDMask)
-		if link&^chainLinkIDMask == tag && x.keyTable.keyEquals(id, key) {
+		id := KeyID(link & bucketEntryKeyIDMask)
+		if link&^bucketEntryKeyIDMask == tag && x.keyTable.keyEquals(id, key) {
 			return id
 		}
 		link = x.record(id).nextInBucket
@@ -186,7 +186,7 @@ func (x *Index) EstimateKeysInRange(from, to []byte) int {
 
 // CountPublishedKeys is like CountLiveKeys, but ignores the changes since the last Publish.
 func (x *Index) CountPublishedKeys(from, to []byte) int64 {
-	return x.tree.countLiveKeys(from, to, publishedOnly)
+	return x.tree.countLiveKeys(from, to, excludeStagedChanges)
 }
 
 // Publish makes all changes so far visible to CountPublishedKeys.
@@ -237,7 +237,7 @@ func (x *Index) Delete(id KeyID, at Revision) KeyChange {
 	c.PrevRev, c.HasPrevRev = x.VisibleRevision(id, at.Main-1)
 	c.PrevLease = x.Lease(id)
 	x.keyTable.appendRevision(r, at, 0, 0)
-	x.tree.setKeyLive(x.scratchKey(id), false)
+	x.tree.setKeyLive(x.keyInScratchBuffer(id), false)
 	x.leases.set(id, 0)
 	return c
 }
@@ -285,14 +285,14 @@ func (x *Index) addKey(key []byte, h uint64, first Revision) (KeyID, *keyRecord)
 
 // removeKey removes a key from the tree, the hash table and the key table.
 func (x *Index) removeKey(id KeyID) {
-	key := x.scratchKey(id)
+	key := x.keyInScratchBuffer(id)
 	x.tree.remove(key)
 	x.removeFromHashTable(id, x.hashKey(key))
 	x.keyTable.removeRecord(id)
 }
 
-// scratchKey returns the bytes of a key, valid until the next call.
-func (x *Index) scratchKey(id KeyID) []byte {
+// keyInScratchBuffer returns the bytes of a key, valid until the next call.
+func (x *Index) keyInScratchBuffer(id KeyID) []byte {
 	x.scratchKeyBuffer = x.keyTable.appendKey(x.scratchKeyBuffer[:0], id)
 	return x.scratchKeyBuffer
 }

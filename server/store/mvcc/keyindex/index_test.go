@@ -19,9 +19,9 @@ type naiveTree struct {
 	live, was map[string]bool
 }
 
-func (n *naiveTree) count(from, to string, bounded bool, at countVisibility) (c int64) {
+func (n *naiveTree) count(from, to string, bounded bool, at keyCountMode) (c int64) {
 	live := n.live
-	if at == publishedOnly {
+	if at == excludeStagedChanges {
 		live = n.was
 	}
 	for _, k := range n.keys {
@@ -162,7 +162,7 @@ func checkTree(t *testing.T, tr *bPlusTree, model *naiveTree, rnd *rand.Rand) {
 	}
 	for range 20 {
 		from, to := pick(), pick()
-		for _, at := range []countVisibility{includeStagedChanges, publishedOnly} {
+		for _, at := range []keyCountMode{includeStagedChanges, excludeStagedChanges} {
 			if n, want := tr.countLiveKeys([]byte(from), []byte(to), at), model.count(from, to, true, at); n != want {
 				t.Fatalf("count [%q, %q) is %d, want %d; published: %v", from, to, n, want, at)
 			}

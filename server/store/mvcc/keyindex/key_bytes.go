@@ -19,17 +19,17 @@ const (
 	sharedPrefixHeaderBytes = 8
 )
 
-// keyBlockLen returns the number of arena bytes needed to store a key with the given suffix length. If
+// encodedKeySize returns the number of arena bytes needed to store a key with the given suffix length. If
 // hasPrefix is set, that includes a reference to the key's shared prefix.
-func keyBlockLen(rest int, hasPrefix bool) int {
+func encodedKeySize(suffixLen int, hasPrefix bool) int {
 	n := 1
-	for v := rest << 1; v >= 0x80; v >>= 7 {
+	for v := suffixLen << 1; v >= 0x80; v >>= 7 {
 		n++
 	}
 	if hasPrefix {
 		n += sharedPrefixRefBytes
 	}
-	return n + rest
+	return n + suffixLen
 }
 
 // storeKeyBytes stores the key bytes of a record that has none yet. If p is nonzero, it refers to a shared
@@ -42,7 +42,7 @@ func (t *keyTable) storeKeyBytes(r *keyRecord, key []byte, p arenaRef) {
 		shares = 1
 	}
 	var b []byte
-	r.keyRef, b = t.arena.alloc(keyBlockLen(len(key), p != 0))
+	r.keyRef, b = t.arena.alloc(encodedKeySize(len(key), p != 0))
 	n := binary.PutUvarint(b, uint64(len(key))<<1|shares)
 	if p != 0 {
 		binary.LittleEndian.PutUint32(b[n:], uint32(p))
@@ -54,7 +54,7 @@ func (t *keyTable) storeKeyBytes(r *keyRecord, key []byte, p arenaRef) {
 // freeKeyBytes frees the key bytes of a record.
 func (t *keyTable) freeKeyBytes(r *keyRecord) {
 	p, rest := t.prefixRefAndSuffix(r)
-	t.arena.free(r.keyRef, keyBlockLen(len(rest), p != 0))
+	t.arena.free(r.keyRef, encodedKeySize(len(rest), p != 0))
 	r.keyRef = 0
 	t.releasePrefix(p)
 }
@@ -214,7 +214,7 @@ func (t *keyTable) bytesSavedBySharedPrefix(id KeyID, skip int) int {
 	if p != 0 {
 		n += len(t.sharedPrefixBytes(p))
 	}
-	return roundUpToSizeClass(keyBlockLen(len(rest), p != 0)) - roundUpToSizeClass(keyBlockLen(n-skip, true))
+	return roundUpToSizeClass(encodedKeySize(len(rest), p != 0)) - roundUpToSizeClass(encodedKeySize(n-skip, true))
 }
 
 // newSharedPrefix stores a prefix with a reference count of zero.
@@ -262,7 +262,7 @@ func (t *keyTable) storeSortedKeys(s *sortedKeyBuffer) {
 	skip := commonPrefixLen(s.key(0), s.key(n-1))
 	saving := func(i int) int {
 		n := len(s.key(i))
-		return roundUpToSizeClass(keyBlockLen(n, false)) - roundUpToSizeClass(keyBlockLen(n-skip, true))
+		return roundUpToSizeClass(encodedKeySize(n, false)) - roundUpToSizeClass(encodedKeySize(n-skip, true))
 	}
 	saved := 0
 	for i := range n {

@@ -22,7 +22,7 @@ func checkBlocks(t testing.TB, x *Index) {
 	x.tree.ascend(nil, nil, func(id KeyID, _ bool) bool {
 		r := x.record(id)
 		p, rest := keys.prefixRefAndSuffix(r)
-		used += roundUpToSizeClass(keyBlockLen(len(rest), p != 0))
+		used += roundUpToSizeClass(encodedKeySize(len(rest), p != 0))
 		if r.historyRef != 0 {
 			used += roundUpToSizeClass(len(keys.historyBlock(r)))
 		}
@@ -50,7 +50,7 @@ func checkBlocks(t testing.TB, x *Index) {
 		cut += len(c)
 	}
 	// A chunk ends with a gap if the next block did not fit into it.
-	if lost := cut - all - used; lost < 0 || lost >= roundUpToSizeClass(keyBlockLen(longestKey, false))*len(keys.arena.chunks) {
+	if lost := cut - all - used; lost < 0 || lost >= roundUpToSizeClass(encodedKeySize(longestKey, false))*len(keys.arena.chunks) {
 		t.Fatalf("of %d bytes %d are in use, %d in holes", cut, used, all)
 	}
 }

@@ -48,7 +48,7 @@ func (x *Index) BeginLargeDelete(d LargeDelete, ids []KeyID) {
 		x.tree.markDeletedInSubtree(x.tree.rootNodeID, x.tree.height, d.FromKey, d.ToKey, ids)
 	} else {
 		for _, id := range ids {
-			x.tree.setKeyLive(x.scratchKey(id), false)
+			x.tree.setKeyLive(x.keyInScratchBuffer(id), false)
 		}
 	}
 	x.pendingDeletes = append(x.pendingDeletes, &pendingDelete{LargeDelete: d, keyIDs: ids})
@@ -62,7 +62,7 @@ func (x *Index) ResumeLargeDelete(d LargeDelete) (keys int) {
 		r := x.record(id)
 		switch {
 		case r.newestRevision().Before(d.FirstTombstoneRev):
-			if live && x.matchesLease(&d, id) {
+			if live && x.matchesDeleteLeaseFilter(&d, id) {
 				ids, pending = append(ids, id), append(pending, id)
 			}
 		case x.wasDeletedBy(&d, r):
@@ -71,15 +71,15 @@ func (x *Index) ResumeLargeDelete(d LargeDelete) (keys int) {
 		return true
 	})
 	for _, id := range pending {
-		x.tree.setKeyLive(x.scratchKey(id), false)
+		x.tree.setKeyLive(x.keyInScratchBuffer(id), false)
 	}
 	x.pendingDeletes = append(x.pendingDeletes, &pendingDelete{LargeDelete: d, keyIDs: ids})
 	return len(ids)
 }
 
-// matchesLease reports whether a key is attached to the lease whose keys d deletes. It is always true if d is
+// matchesDeleteLeaseFilter reports whether a key is attached to the lease whose keys d deletes. It is always true if d is
 // a plain range delete.
-func (x *Index) matchesLease(d *LargeDelete, id KeyID) bool {
+func (x *Index) matchesDeleteLeaseFilter(d *LargeDelete, id KeyID) bool {
 	return d.Lease == 0 || x.leases.get(id) == d.Lease
 }
 
@@ -156,7 +156,7 @@ func (x *Index) pendingDeleteForKey(id KeyID) *pendingDelete {
 	}
 	newest := x.record(id).newestRevision()
 	for _, d := range x.pendingDeletes {
-		if newest.Before(d.FirstTombstoneRev) && x.matchesLease(&d.LargeDelete, id) && x.keyTable.compareKey(id, d.FromKey) >= 0 && (d.ToKey == nil || x.keyTable.compareKey(id, d.ToKey) < 0) {
+		if newest.Before(d.FirstTombstoneRev) && x.matchesDeleteLeaseFilter(&d.LargeDelete, id) && x.keyTable.compareKey(id, d.FromKey) >= 0 && (d.ToKey == nil || x.keyTable.compareKey(id, d.ToKey) < 0) {
 			return d
 		}
 	}

@@ -171,8 +171,8 @@ func (k *nodeKeys) removeSlot(i int) {
 	k.keyCount--
 }
 
-// moveTailSlots moves the keys at position i and above to the empty node r.
-func (k *nodeKeys) moveTailSlots(i int, r *nodeKeys) {
+// moveLastKeysTo moves the keys at position i and above to the empty node r.
+func (k *nodeKeys) moveLastKeysTo(i int, r *nodeKeys) {
 	r.commonPrefixLen = k.commonPrefixLen
 	r.keyCount = int32(copy(r.keyIDs[:], k.keyIDs[i:k.keyCount]))
 	copy(r.abbreviatedKeys[:], k.abbreviatedKeys[i:k.keyCount])

@@ -13,13 +13,13 @@ func (x *Index) Prefetch(keys [][]byte) (read uint32) {
 	var tags, links [MaxPrefetchKeys]uint32
 	for i, key := range keys {
 		h := x.hashKey(key)
-		tags[i], links[i] = chainLinkTag(h), *x.hashTable.chainHeadForHash(h)
+		tags[i], links[i] = hashTagBits(h), *x.hashTable.chainHeadForHash(h)
 	}
 	var records [MaxPrefetchKeys]*keyRecord
 	for i := range keys {
 		for link := links[i]; link != 0 && records[i] == nil; {
-			r := x.record(KeyID(link & chainLinkIDMask))
-			if link&^chainLinkIDMask == tags[i] {
+			r := x.record(KeyID(link & bucketEntryKeyIDMask))
+			if link&^bucketEntryKeyIDMask == tags[i] {
 				records[i] = r
 			}
 			link = r.nextInBucket

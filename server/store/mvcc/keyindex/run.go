@@ -54,15 +54,15 @@ func (r *sortRun) sortAndEncode(b []byte) []byte {
 		for n < len(rest) && bytes.Equal(r.keyOfRow(rest[n].rowIndex), k.key) {
 			n++
 		}
-		r.fillEntry(rest[:n], &k)
+		r.fillCheckpointEntry(rest[:n], &k)
 		b = k.appendTo(b, last)
 		last, rest = k.key, rest[n:]
 	}
 	return b
 }
 
-// fillEntry fills the checkpoint entry k from items, which are all rows of one key, oldest first.
-func (r *sortRun) fillEntry(items []sortItem, k *checkpointEntry) {
+// fillCheckpointEntry fills the checkpoint entry k from items, which are all rows of one key, oldest first.
+func (r *sortRun) fillCheckpointEntry(items []sortItem, k *checkpointEntry) {
 	newest := &r.rows[items[len(items)-1].rowIndex]
 	k.newestRev, k.createRev, k.version, k.lease = newest.revision, newest.createRev, newest.version, newest.lease
 	k.olderRevs = k.olderRevs[:0]

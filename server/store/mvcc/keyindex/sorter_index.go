@@ -59,7 +59,7 @@ type sortedIndexBuilder struct {
 }
 
 func (b *sortedIndexBuilder) addEntry(k *checkpointEntry) {
-	id := b.index.newRecordFromEntry(k)
+	id := b.index.newRecordFromCheckpointEntry(k)
 	b.keyHashes = append(b.keyHashes, b.index.hashKey(k.key))
 	if b.pendingLeafKeys.add(id, k.key); len(b.pendingLeafKeys.ids) == fanout {
 		b.storePendingLeafKeys()
@@ -84,8 +84,8 @@ func (b *sortedIndexBuilder) finishIndex() {
 	}
 }
 
-// newRecordFromEntry creates the key record for a checkpoint entry. The caller must store the key's bytes.
-func (x *Index) newRecordFromEntry(k *checkpointEntry) KeyID {
+// newRecordFromCheckpointEntry creates the key record for a checkpoint entry. The caller must store the key's bytes.
+func (x *Index) newRecordFromCheckpointEntry(k *checkpointEntry) KeyID {
 	id := x.keyTable.newRecord(k.newestRev)
 	r := x.record(id)
 	if !k.newestRev.Tombstone {

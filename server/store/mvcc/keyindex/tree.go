@@ -12,8 +12,8 @@ const (
 	// Two sibling nodes are merged if they have at most maxSlotsToMergeSiblings keys in total.
 	maxSlotsToMergeSiblings = fanout / 2
 	// A full leaf avoids a split by moving keys into its left sibling, if the sibling has at most
-	// maxSiblingKeysForSpill keys.
-	maxSiblingKeysForSpill = fanout * 3 / 4
+	// maxSiblingKeysForRebalance keys.
+	maxSiblingKeysForRebalance = fanout * 3 / 4
 	// slotsForOutOfOrderKeys is the number of slots left free in a leaf when it receives keys from its full
 	// right sibling. They leave room for keys that are inserted slightly out of order.
 	slotsForOutOfOrderKeys = 4
@@ -47,12 +47,12 @@ type branchNode struct {
 	lastModifiedBatch                     uint64
 }
 
-// countVisibility selects whether a key count includes the changes of the write batch in progress.
-type countVisibility bool
+// keyCountMode selects whether a key count includes the changes of the write batch in progress.
+type keyCountMode bool
 
 const (
-	includeStagedChanges countVisibility = false
-	publishedOnly        countVisibility = true
+	includeStagedChanges keyCountMode = false
+	excludeStagedChanges keyCountMode = true
 )
 
 // bPlusTree is a B+ tree of the keys that tracks the number of live keys in each subtree. Nodes refer to each
@@ -112,23 +112,23 @@ func (t *bPlusTree) mutableBranch(node uint32) *branchNode {
 }
 
 // liveKeyMask returns the bitmask of a leaf's live keys.
-func (t *bPlusTree) liveKeyMask(l *leafNode, at countVisibility) uint64 {
-	if at == publishedOnly && l.lastModifiedBatch == t.batchNumber {
+func (t *bPlusTree) liveKeyMask(l *leafNode, at keyCountMode) uint64 {
+	if at == excludeStagedChanges && l.lastModifiedBatch == t.batchNumber {
 		return l.publishedLiveKeyMask
 	}
 	return l.liveKeyMask
 }
 
 // liveKeyCounts returns the number of live keys under each child of a branch.
-func (t *bPlusTree) liveKeyCounts(b *branchNode, at countVisibility) *[fanout]uint32 {
-	if at == publishedOnly && b.lastModifiedBatch == t.batchNumber {
+func (t *bPlusTree) liveKeyCounts(b *branchNode, at keyCountMode) *[fanout]uint32 {
+	if at == excludeStagedChanges && b.lastModifiedBatch == t.batchNumber {
 		return &b.publishedLiveKeyCounts
 	}
 	return &b.liveKeyCounts
 }
 
 // countLiveKeysBefore returns the number of live keys less than key.
-func (t *bPlusTree) countLiveKeysBefore(key []byte, at countVisibility) int64 {
+func (t *bPlusTree) countLiveKeysBefore(key []byte, at keyCountMode) int64 {
 	var n int64
 	node := t.rootNodeID
 	for h := t.height; h > 0; h-- {
@@ -144,7 +144,7 @@ func (t *bPlusTree) countLiveKeysBefore(key []byte, at countVisibility) int64 {
 }
 
 // countLiveKeys returns the number of live keys in from <= key < to. A nil to is unbounded.
-func (t *bPlusTree) countLiveKeys(from, to []byte, at countVisibility) int64 {
+func (t *bPlusTree) countLiveKeys(from, to []byte, at keyCountMode) int64 {
 	if to == nil {
 		return int64(t.countLiveKeysInSubtree(t.rootNodeID, t.height, at)) - t.countLiveKeysBefore(from, at)
 	}
@@ -154,7 +154,7 @@ func (t *bPlusTree) countLiveKeys(from, to []byte, at countVisibility) int64 {
 	return t.countLiveKeysBefore(to, at) - t.countLiveKeysBefore(from, at)
 }
 
-func (t *bPlusTree) countLiveKeysInSubtree(node uint32, height int, at countVisibility) uint32 {
+func (t *bPlusTree) countLiveKeysInSubtree(node uint32, height int, at keyCountMode) uint32 {
 	if height == 0 {
 		return uint32(bits.OnesCount64(t.liveKeyMask(t.leaves.at(node), at)))
 	}

@@ -27,7 +27,7 @@ func (t *bPlusTree) refreshChildSummary(b *branchNode, i, height int) {
 // been obtained from mutableBranch.
 func (t *bPlusTree) recountChildLiveKeys(b *branchNode, i, height int) {
 	b.liveKeyCounts[i] = t.countLiveKeysInSubtree(b.childNodeIDs[i], height, includeStagedChanges)
-	b.publishedLiveKeyCounts[i] = t.countLiveKeysInSubtree(b.childNodeIDs[i], height, publishedOnly)
+	b.publishedLiveKeyCounts[i] = t.countLiveKeysInSubtree(b.childNodeIDs[i], height, excludeStagedChanges)
 }
 
 // insertIntoSubtree inserts a key into the subtree at node. If node had to be split, it returns the new right
@@ -38,7 +38,7 @@ func (t *bPlusTree) insertIntoSubtree(node uint32, height int, id KeyID, key []b
 	}
 	b := t.mutableBranch(node)
 	i := t.findChildSlot(b, key)
-	if height == 1 && i > 0 && t.spillToLeftSibling(b, i, key) {
+	if height == 1 && i > 0 && t.moveKeysToLeftSibling(b, i, key) {
 		i = t.findChildSlot(b, key)
 	}
 	right, split := t.insertIntoSubtree(b.childNodeIDs[i], height-1, id, key, live)
@@ -63,8 +63,8 @@ func (t *bPlusTree) insertIntoLeaf(node uint32, id KeyID, key []byte, live bool)
 	right := t.leaves.allocate()
 	r := t.mutableLeaf(right)
 	keep := splitPoint(i)
-	l.moveLiveBitsTo(keep, r)
-	l.moveTailSlots(keep, &r.nodeKeys)
+	l.moveLiveKeyFlagsTo(keep, r)
+	l.moveLastKeysTo(keep, &r.nodeKeys)
 	t.chooseLeafPrefix(r, l.sharedPrefixRef)
 	t.chooseLeafPrefix(l, l.sharedPrefixRef)
 	if i < keep {
@@ -75,11 +75,11 @@ func (t *bPlusTree) insertIntoLeaf(node uint32, id KeyID, key []byte, live bool)
 	return right, true
 }
 
-// spillToLeftSibling moves keys from the leaf at position i of b into its left sibling, if the leaf is full
+// moveKeysToLeftSibling moves keys from the leaf at position i of b into its left sibling, if the leaf is full
 // and the sibling has room. If keys arrive nearly in order, splitting the leaf instead would leave both
 // halves permanently half empty.
-func (t *bPlusTree) spillToLeftSibling(b *branchNode, i int, key []byte) bool {
-	if t.leaves.at(b.childNodeIDs[i]).keyCount < fanout || t.leaves.at(b.childNodeIDs[i-1]).keyCount > maxSiblingKeysForSpill {
+func (t *bPlusTree) moveKeysToLeftSibling(b *branchNode, i int, key []byte) bool {
+	if t.leaves.at(b.childNodeIDs[i]).keyCount < fanout || t.leaves.at(b.childNodeIDs[i-1]).keyCount > maxSiblingKeysForRebalance {
 		return false
 	}
 	l, r := t.mutableLeaf(b.childNodeIDs[i-1]), t.mutableLeaf(b.childNodeIDs[i])
@@ -88,9 +88,9 @@ func (t *bPlusTree) spillToLeftSibling(b *branchNode, i int, key []byte) bool {
 		n = fanout - int(l.keyCount) - slotsForOutOfOrderKeys
 	}
 	var rest leafNode
-	r.moveLiveBitsTo(n, &rest)
-	r.moveTailSlots(n, &rest.nodeKeys)
-	l.appendLiveBits(r)
+	r.moveLiveKeyFlagsTo(n, &rest)
+	r.moveLastKeysTo(n, &rest.nodeKeys)
+	l.appendLiveKeyFlags(r)
 	t.appendSiblingKeys(&l.nodeKeys, &r.nodeKeys)
 	t.setLeafPrefix(l, t.firstKeyPrefixRef(l)) // required, because appendSiblingKeys may have changed the common prefix of the leaf's keys
 	r.nodeKeys, r.liveKeyMask, r.publishedLiveKeyMask = rest.nodeKeys, rest.liveKeyMask, rest.publishedLiveKeyMask
@@ -167,16 +167,16 @@ func (l *leafNode) removeKeyAt(i int) {
 	l.publishedLiveKeyMask = l.publishedLiveKeyMask&below | l.publishedLiveKeyMask>>1&^below
 }
 
-// moveLiveBitsTo moves the live/deleted flags of the keys at position i and above from leaf l to the empty
+// moveLiveKeyFlagsTo moves the live/deleted flags of the keys at position i and above from leaf l to the empty
 // leaf r.
-func (l *leafNode) moveLiveBitsTo(i int, r *leafNode) {
+func (l *leafNode) moveLiveKeyFlagsTo(i int, r *leafNode) {
 	r.liveKeyMask, r.publishedLiveKeyMask = l.liveKeyMask>>i, l.publishedLiveKeyMask>>i
 	l.liveKeyMask &= 1<<i - 1
 	l.publishedLiveKeyMask &= 1<<i - 1
 }
 
-// appendLiveBits appends the live/deleted flags of the right sibling r to those of leaf l.
-func (l *leafNode) appendLiveBits(r *leafNode) {
+// appendLiveKeyFlags appends the live/deleted flags of the right sibling r to those of leaf l.
+func (l *leafNode) appendLiveKeyFlags(r *leafNode) {
 	l.liveKeyMask |= r.liveKeyMask << l.keyCount
 	l.publishedLiveKeyMask |= r.publishedLiveKeyMask << l.keyCount
 }
@@ -195,7 +195,7 @@ func (t *bPlusTree) insertChild(node uint32, i int, child uint32, height int) (u
 	copy(r.childNodeIDs[:], b.childNodeIDs[keep:])
 	copy(r.liveKeyCounts[:], b.liveKeyCounts[keep:])
 	copy(r.publishedLiveKeyCounts[:], b.publishedLiveKeyCounts[keep:])
-	b.moveTailSlots(keep, &r.nodeKeys)
+	b.moveLastKeysTo(keep, &r.nodeKeys)
 	t.extendCommonPrefix(&b.nodeKeys)
 	t.extendCommonPrefix(&r.nodeKeys)
 	if i >= keep {
@@ -305,7 +305,7 @@ func (t *bPlusTree) mergeLeaves(l, r *leafNode) bool {
 	if l.keyCount+r.keyCount > maxSlotsToMergeSiblings {
 		return false
 	}
-	l.appendLiveBits(r)
+	l.appendLiveKeyFlags(r)
 	t.appendSiblingKeys(&l.nodeKeys, &r.nodeKeys)
 	t.setLeafPrefix(l, t.firstKeyPrefixRef(l))
 	t.setLeafPrefix(r, 0)

@@ -27,7 +27,7 @@ func ConnectAs(t *testing.T, user, password string, members ...*Member) *clientv
 // password "secret" and read-write permission on the prefix a/.
 func EnableAuth(t *testing.T, c *clientv3.Client) {
 	t.Helper()
-	ctx := Timeout(t, 30*time.Second)
+	ctx := ContextWithTimeout(t, 30*time.Second)
 	for _, step := range []func() error{
 		func() error { _, err := c.UserAdd(ctx, "root", "top"); return err },
 		func() error { _, err := c.UserGrantRole(ctx, "root", "root"); return err },

@@ -21,7 +21,7 @@ import (
 
 // ServerOnlyCertName is a special name for WriteCerts: the certificate with this name is valid only for
 // server authentication.
-const ServerOnlyCert = "for-servers"
+const ServerOnlyCertName = "for-servers"
 
 // WriteCerts creates a CA and one certificate per name, and returns the directory that holds ca.pem, NAME.pem
 // and NAME.key. As server certificates, they are valid for localhost and for the keyspaces in the domain
@@ -59,7 +59,7 @@ func WriteCerts(t *testing.T, names ...string) (dir string) {
 	write("ca.pem", "CERTIFICATE", der)
 	for i, name := range names {
 		key, c := newKey(), template(int64(i)+2, name)
-		if name == ServerOnlyCert {
+		if name == ServerOnlyCertName {
 			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 		}
 		der, err := x509.CreateCertificate(rand.Reader, c, ca, key.Public(), caKey)

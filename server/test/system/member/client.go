@@ -16,7 +16,7 @@ import (
 // ID returns the member's ID in its cluster.
 func ID(t *testing.T, m *Member) uint64 {
 	t.Helper()
-	s, err := Connect(t, m).Status(Timeout(t, 10*time.Second), m.ClientAddr)
+	s, err := Connect(t, m).Status(ContextWithTimeout(t, 10*time.Second), m.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ const (
 // HTTPGet sends a GET request to url and returns the response body.
 func HTTPGet(t *testing.T, url string) string {
 	t.Helper()
-	req, err := http.NewRequestWithContext(Timeout(t, 10*time.Second), http.MethodGet, url, nil)
+	req, err := http.NewRequestWithContext(ContextWithTimeout(t, 10*time.Second), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,8 +71,8 @@ func Connect(t *testing.T, members ...*Member) *clientv3.Client {
 	return c
 }
 
-// Timeout returns a context that expires after d, or is canceled when the test ends.
-func Timeout(t *testing.T, d time.Duration) context.Context {
+// ContextWithTimeout returns a context that expires after d, or is canceled when the test ends.
+func ContextWithTimeout(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx

@@ -11,10 +11,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// CheckHashes checks that all members have the same HashKV, which covers the keys and their history.
-func CheckHashes(t *testing.T, members []*Member) {
+// RequireEqualKVHashes checks that all members have the same HashKV, which covers the keys and their history.
+func RequireEqualKVHashes(t *testing.T, members []*Member) {
 	t.Helper()
-	ctx := Timeout(t, 60*time.Second)
+	ctx := ContextWithTimeout(t, 60*time.Second)
 	var rev int64
 	for _, m := range members {
 		r, err := Connect(t, m).Get(ctx, "x") // A linearizable read waits for the member to catch up.
@@ -53,8 +53,8 @@ func StartAll(members []*Member) {
 	}
 }
 
-// Others returns all members except one.
-func Others(members []*Member, except *Member) []*Member {
+// AllExcept returns all members except one.
+func AllExcept(members []*Member, except *Member) []*Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m *Member) bool { return m == except })
 }
 

@@ -10,8 +10,8 @@ import (
 
 var engineFlag = flag.String("member.engine", "", "storage engine to test (default: all engines in this build)")
 
-// Engines returns the storage engines in this build, or only the one selected with -member.engine.
-func Engines() []string {
+// StorageEngines returns the storage engines in this build, or only the one selected with -member.engine.
+func StorageEngines() []string {
 	if *engineFlag != "" {
 		return []string{*engineFlag}
 	}
@@ -21,10 +21,10 @@ func Engines() []string {
 	return []string{config.EngineMemory}
 }
 
-// EachEngine runs test as a subtest for each engine. The subtests run in parallel, because they mostly wait
+// RunForEachEngine runs test as a subtest for each engine. The subtests run in parallel, because they mostly wait
 // for members.
-func EachEngine(t *testing.T, test func(t *testing.T, engine string)) {
-	for _, e := range Engines() {
+func RunForEachEngine(t *testing.T, test func(t *testing.T, engine string)) {
+	for _, e := range StorageEngines() {
 		t.Run(e, func(t *testing.T) {
 			t.Parallel()
 			test(t, e)

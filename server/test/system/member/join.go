@@ -10,11 +10,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// NewJoiner configures a member to join the existing cluster of members, without starting it.
-func NewJoiner(t *testing.T, name, engine string, members []*Member) *Member {
+// NewJoiningMember configures a member to join the existing cluster of members, without starting it.
+func NewJoiningMember(t *testing.T, name, engine string, members []*Member) *Member {
 	t.Helper()
 	m := New(t, name, engine)
-	m.ClusterState = "existing"
+	m.InitialClusterState = "existing"
 	for _, o := range members {
 		m.InitialCluster += fmt.Sprintf(",%s=http://%s", o.Name, o.PeerAddr)
 	}
@@ -27,7 +27,7 @@ func AddLearner(t *testing.T, c *clientv3.Client, m *Member) uint64 {
 	t.Helper()
 	var id uint64
 	Eventually(t, 30*time.Second, func() error {
-		r, err := c.MemberAddAsLearner(Timeout(t, 10*time.Second), []string{"http://" + m.PeerAddr})
+		r, err := c.MemberAddAsLearner(ContextWithTimeout(t, 10*time.Second), []string{"http://" + m.PeerAddr})
 		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
 			t.Fatal(err)
 		}
@@ -43,7 +43,7 @@ func AddLearner(t *testing.T, c *clientv3.Client, m *Member) uint64 {
 func Promote(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	Eventually(t, 30*time.Second, func() error {
-		_, err := c.MemberPromote(Timeout(t, 10*time.Second), id)
+		_, err := c.MemberPromote(ContextWithTimeout(t, 10*time.Second), id)
 		if err != nil && !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrUnhealthy) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Fatal(err)
 		}

@@ -22,9 +22,9 @@ var (
 )
 
 // Command returns a command that runs Binary with the given arguments.
-func Command(args ...string) *exec.Cmd { return command(append([]string{Binary}, args...)) }
+func Command(args ...string) *exec.Cmd { return newExecCommand(append([]string{Binary}, args...)) }
 
-func command(argv []string) *exec.Cmd {
+func newExecCommand(argv []string) *exec.Cmd {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Env = append(os.Environ(), Env...)
 	return cmd
@@ -42,9 +42,9 @@ type Member struct {
 	ClientAddr, PeerAddr string
 	// AdvertisedAddr is the peer address that the other members connect to. It defaults to PeerAddr.
 	AdvertisedAddr string
-	// InitialCluster and ClusterState are the flags --initial-cluster and
+	// InitialCluster and InitialClusterState are the flags --initial-cluster and
 	// --initial-cluster-state.
-	InitialCluster, ClusterState string
+	InitialCluster, InitialClusterState string
 	// Flags are additional command-line flags, and Env is added to the environment.
 	Flags, Env []string
 	// Netns is the network namespace of the process, and Cgroup is its cgroup directory. If empty, each is
@@ -63,14 +63,14 @@ func New(t *testing.T, name, engine string) *Member {
 	t.Helper()
 	m := &Member{
 		T: t, Name: name, Dir: filepath.Join(t.TempDir(), name), Engine: engine,
-		ClientAddr: freeport.On("127.0.0.1"), PeerAddr: freeport.On("127.0.0.1"), ClusterState: "new", Output: &Output{},
+		ClientAddr: freeport.On("127.0.0.1"), PeerAddr: freeport.On("127.0.0.1"), InitialClusterState: "new", Output: &Output{},
 	}
 	m.AdvertisedAddr = m.PeerAddr
 	m.InitialCluster = name + "=http://" + m.PeerAddr
 	t.Cleanup(func() {
 		m.Kill()
 		if t.Failed() {
-			t.Logf("output of %s:\n%s", name, Tail(m.Output.String(), 60))
+			t.Logf("output of %s:\n%s", name, LastLines(m.Output.String(), 60))
 		}
 	})
 	return m
@@ -82,7 +82,7 @@ func (m *Member) Args() []string {
 		"--name=" + m.Name, "--data-dir=" + m.Dir, "--storage-engine=" + m.Engine,
 		"--listen-client-urls=" + m.ClientURL(), "--advertise-client-urls=" + m.ClientURL(),
 		"--listen-peer-urls=http://" + m.PeerAddr, "--initial-advertise-peer-urls=http://" + m.AdvertisedAddr,
-		"--initial-cluster=" + m.InitialCluster, "--initial-cluster-state=" + m.ClusterState,
+		"--initial-cluster=" + m.InitialCluster, "--initial-cluster-state=" + m.InitialClusterState,
 	}, m.Flags...)
 }
 
@@ -97,12 +97,12 @@ func (m *Member) ClientURL() string {
 // Start starts the process without waiting for it to serve requests.
 func (m *Member) Start() {
 	m.T.Helper()
-	m.StartArgs(m.Args())
+	m.StartWithArgs(m.Args())
 }
 
 // StartWithArgs starts the process with the given command-line arguments instead of the default ones from
 // Member.Args.
-func (m *Member) StartArgs(args []string) {
+func (m *Member) StartWithArgs(args []string) {
 	m.T.Helper()
 	var wrapper []string
 	if m.Cgroup != "" { // To start the server inside the cgroup, run a shell that joins the cgroup and then execs the server.
@@ -111,7 +111,7 @@ func (m *Member) StartArgs(args []string) {
 	if m.Netns != "" {
 		wrapper = append(wrapper, "ip", "netns", "exec", m.Netns)
 	}
-	m.cmd = command(append(wrapper, append([]string{cmp.Or(m.Binary, Binary)}, args...)...))
+	m.cmd = newExecCommand(append(wrapper, append([]string{cmp.Or(m.Binary, Binary)}, args...)...))
 	if len(wrapper) == 0 {
 		m.cmd.Args[0] = "metastore" // Set the process name to "metastore", even if the server is run from a test binary.
 	}
@@ -161,8 +161,8 @@ func (m *Member) Kill() {
 	}
 }
 
-// ExitCode waits for the process to exit and returns its exit code.
-func (m *Member) ExitCode(timeout time.Duration) int {
+// WaitForExitCode waits for the process to exit and returns its exit code.
+func (m *Member) WaitForExitCode(timeout time.Duration) int {
 	m.T.Helper()
 	select {
 	case <-m.exited:
@@ -177,7 +177,7 @@ func (m *Member) ExitCode(timeout time.Duration) int {
 func (m *Member) Terminate() {
 	m.T.Helper()
 	m.Signal(syscall.SIGTERM)
-	if code := m.ExitCode(15 * time.Second); code != 0 {
+	if code := m.WaitForExitCode(15 * time.Second); code != 0 {
 		m.T.Fatalf("%s exited with code %d after SIGTERM", m.Name, code)
 	}
 }
@@ -185,17 +185,17 @@ func (m *Member) Terminate() {
 // WaitServing waits until the member serves a linearizable read.
 func (m *Member) WaitServing() {
 	m.T.Helper()
-	m.WaitServingFor(StartTimeout)
+	m.WaitServingWithTimeout(StartTimeout)
 }
 
-// WaitServingFor is like WaitServing, with a custom timeout.
-func (m *Member) WaitServingFor(timeout time.Duration) {
+// WaitServingWithTimeout is like WaitServing, with a custom timeout.
+func (m *Member) WaitServingWithTimeout(timeout time.Duration) {
 	m.T.Helper()
 	c := Connect(m.T, m)
 	defer c.Close()
 	Eventually(m.T, timeout, func() error {
 		if !m.Running() {
-			m.T.Fatalf("%s exited with code %d:\n%s", m.Name, m.ExitCode(time.Second), Tail(m.Output.String(), 20))
+			m.T.Fatalf("%s exited with code %d:\n%s", m.Name, m.WaitForExitCode(time.Second), LastLines(m.Output.String(), 20))
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

@@ -8,24 +8,24 @@ import (
 
 // Output buffers the output of a process, so that a failed test can log it. It is safe for concurrent use.
 type Output struct {
-	mu sync.Mutex
-	b  bytes.Buffer
+	mu  sync.Mutex
+	buf bytes.Buffer
 }
 
 func (o *Output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.b.Write(p)
+	return o.buf.Write(p)
 }
 
 func (o *Output) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.b.String()
+	return o.buf.String()
 }
 
-// Tail returns the last lines of s.
-func Tail(s string, lines int) string {
+// LastLines returns the last lines of s.
+func LastLines(s string, lines int) string {
 	all := strings.Split(s, "\n")
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }

@@ -9,7 +9,7 @@ import (
 
 // HelperBinaryPath returns the path of a helper binary in the tool cache, which make populates. If the binary
 // is missing, it is built from the package pkg of the Go module in moduleDir.
-func Tool(t *testing.T, moduleDir, pkg string) string {
+func HelperBinaryPath(t *testing.T, moduleDir, pkg string) string {
 	t.Helper()
 	cache := os.Getenv("METASTORE_CACHE")
 	if cache == "" {

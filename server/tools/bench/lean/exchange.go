@@ -164,11 +164,11 @@ func (c *Conn) sendUnsentData(x *http2Stream) bool {
 	return false
 }
 
-// resumeWaitingStreams sends more data on the streams that flow control had blocked, and opens queued streams
+// resumeBlockedStreams sends more data on the streams that flow control had blocked, and opens queued streams
 // as far as the server's stream limit allows. It returns the streams that can never be opened because the
 // connection has run out of stream IDs. The caller must hold mu, and must release it before notifying the
 // handlers of those streams.
-func (c *Conn) resumeWaitingStreams() (refused []*http2Stream) {
+func (c *Conn) resumeBlockedStreams() (refused []*http2Stream) {
 	still := c.streamsAwaitingWindow[:0]
 	for _, x := range c.streamsAwaitingWindow {
 		if c.sendUnsentData(x) {

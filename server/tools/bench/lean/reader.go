@@ -38,7 +38,7 @@ type finishedStream struct {
 
 func (r *connReader) run() {
 	for {
-		r.flushIfIdle()
+		r.flushIfNoFrameBuffered()
 		f, err := r.framer.ReadFrame()
 		if err != nil {
 			r.conn.closeWithError(newTransportError("read", err))
@@ -62,7 +62,7 @@ func (r *connReader) run() {
 
 // flushIfNoFrameBuffered wakes the writer goroutine if the read buffer holds no complete frame, because the
 // next read may then block. Otherwise it delays the write, so that more requests are batched into it.
-func (r *connReader) flushIfIdle() {
+func (r *connReader) flushIfNoFrameBuffered() {
 	if n := r.bufReader.Buffered(); n >= frameHeaderBytes {
 		b, _ := r.bufReader.Peek(3)
 		if n >= frameHeaderBytes+(int(b[0])<<16|int(b[1])<<8|int(b[2])) {
@@ -114,14 +114,14 @@ func (r *connReader) handleFrame(f http2.Frame) error {
 // streams, that stream is opened.
 func (r *connReader) finishStream(x *http2Stream, err error) {
 	r.finishedStreams = append(r.finishedStreams, finishedStream{x, err})
-	r.resumeWaitingStreams()
+	r.resumeBlockedStreams()
 }
 
-func (r *connReader) resumeWaitingStreams() {
+func (r *connReader) resumeBlockedStreams() {
 	if len(r.conn.streamsAwaitingOpen) == 0 && len(r.conn.streamsAwaitingWindow) == 0 {
 		return
 	}
-	for _, x := range r.conn.resumeWaitingStreams() {
+	for _, x := range r.conn.resumeBlockedStreams() {
 		r.finishedStreams = append(r.finishedStreams, finishedStream{x, errStreamIDsExhausted})
 	}
 }
@@ -248,7 +248,7 @@ func (r *connReader) handleSettings(f *http2.SettingsFrame) error {
 		return nil
 	})
 	c.writeFrame(func(fr *http2.Framer) error { return fr.WriteSettingsAck() })
-	r.resumeWaitingStreams()
+	r.resumeBlockedStreams()
 	if !r.settingsReceived {
 		r.settingsReceived = true
 		close(c.settingsReceivedCh)
@@ -269,7 +269,7 @@ func (r *connReader) handleWindowUpdate(f *http2.WindowUpdateFrame) error {
 	if *window += int64(f.Increment); *window > maxWindowBytes {
 		return fmt.Errorf("flow control window overflow: %d bytes", *window)
 	}
-	r.resumeWaitingStreams()
+	r.resumeBlockedStreams()
 	return nil
 }
 

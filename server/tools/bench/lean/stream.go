@@ -20,11 +20,11 @@ type Stream struct {
 
 	stateChangedCh chan struct{} // This channel is signaled when data arrives or the stream finishes.
 	// Conn.mu guards the following fields.
-	recvBuf             []byte
-	consumedBytes       int // consumedBytes is the length of the prefix of recvBuf that Receive has already decoded.
-	windowCreditedBytes int // windowCreditedBytes is the length of the prefix of recvBuf for which flow control credit has already been released.
-	finished            bool
-	finalErr            error // finalErr is io.EOF if the stream finished successfully.
+	recvBuf                  []byte
+	consumedBytes            int // consumedBytes is the length of the prefix of recvBuf that Receive has already decoded.
+	flowControlReleasedBytes int // flowControlReleasedBytes is the length of the prefix of recvBuf for which flow control credit has already been released.
+	finished                 bool
+	finalErr                 error // finalErr is io.EOF if the stream finished successfully.
 }
 
 // NewStream creates a stream, which the first Send opens.
@@ -101,7 +101,7 @@ func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 		s.releaseRecvWindow(s.consumedBytes)
 		err = decodeMessage(rest[messagePrefixBytes:messagePrefixBytes+n], m)
 		if s.consumedBytes == len(s.recvBuf) {
-			s.recvBuf, s.consumedBytes, s.windowCreditedBytes = s.recvBuf[:0], 0, 0
+			s.recvBuf, s.consumedBytes, s.flowControlReleasedBytes = s.recvBuf[:0], 0, 0
 		}
 		return true, err
 	}
@@ -119,9 +119,9 @@ func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 // releaseRecvWindow returns flow control credit for the first n bytes of recvBuf. The caller must hold mu.
 func (s *Stream) releaseRecvWindow(n int) {
 	x := &s.http2Stream
-	if n > s.windowCreditedBytes {
-		x.bytesSinceWindowUpdate += n - s.windowCreditedBytes
-		s.windowCreditedBytes = n
+	if n > s.flowControlReleasedBytes {
+		x.bytesSinceWindowUpdate += n - s.flowControlReleasedBytes
+		s.flowControlReleasedBytes = n
 	}
 	if x.bytesSinceWindowUpdate >= s.conn.opts.StreamRecvWindowBytes/2 && s.conn.openStreamByID[x.id] == x {
 		s.conn.sendWindowUpdate(x.id, &x.bytesSinceWindowUpdate)
@@ -134,7 +134,7 @@ func (s *Stream) onResponseData(b []byte) {
 	}
 	if s.consumedBytes > len(s.recvBuf)/2 { // Compact the buffer only when more than half of it has been consumed, to amortize the cost of the copy.
 		s.recvBuf = append(s.recvBuf[:0], s.recvBuf[s.consumedBytes:]...)
-		s.windowCreditedBytes -= s.consumedBytes
+		s.flowControlReleasedBytes -= s.consumedBytes
 		s.consumedBytes = 0
 	}
 	s.recvBuf = append(s.recvBuf, b...)
