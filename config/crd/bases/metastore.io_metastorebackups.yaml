@@ -337,8 +337,8 @@ spec:
                 properties:
                   secretRef:
                     description: |-
-                      SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
-                      per line. Restores, and backups with verify RestoreTest, need the key identity.
+                      SecretRef references a Secret with age keys. Backups need its "recipients" entry, with one public key
+                      per line. Restores, and backups with verify RestoreTest, need its "identity" entry.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -412,8 +412,8 @@ spec:
                     >= 0'
               ttlSecondsAfterFinished:
                 description: |-
-                  TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept. If unset, it is kept forever.
-                  The artifact follows deletionPolicy.
+                  TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept; forever if unset.
+                  deletionPolicy applies to its data.
                 format: int32
                 type: integer
                 x-kubernetes-validations:
@@ -549,7 +549,7 @@ spec:
                     format: date-time
                     type: string
                   encryption:
-                    description: Encryption is age, or empty for none.
+                    description: Encryption is "age", or empty if unencrypted.
                     type: string
                   format:
                     description: Format is the version of the storage format.
@@ -561,7 +561,7 @@ spec:
                     format: int64
                     type: integer
                   keys:
-                    description: Keys is the number of keys.
+                    description: Keys is the number of keys in the backup.
                     format: int64
                     type: integer
                   memberID:

@@ -147,7 +147,8 @@ spec:
                         1 and 1000''.format([self])'
                       rule: self >= 1 && self <= 1000
                   monthly:
-                    description: Monthly is like daily, for months.
+                    description: Monthly is the number of months for which the latest
+                      backup is kept.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -155,7 +156,8 @@ spec:
                         0 and 1000''.format([self])'
                       rule: self >= 0 && self <= 1000
                   weekly:
-                    description: Weekly is like daily, for weeks starting on Monday.
+                    description: Weekly is the number of weeks (from Monday) for which
+                      the latest backup is kept.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -181,8 +183,8 @@ spec:
                     +[0-9A-Za-z*/,?-]+){4})$')
               startingDeadlineSeconds:
                 description: |-
-                  StartingDeadlineSeconds is how late a backup may start. If unset, there is no limit. Of several missed
-                  backups, only the last is taken.
+                  StartingDeadlineSeconds is how late a backup may start; no limit if unset. If several are missed, only
+                  the last is taken.
                 format: int64
                 type: integer
                 x-kubernetes-validations:
@@ -470,8 +472,8 @@ spec:
                         properties:
                           secretRef:
                             description: |-
-                              SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
-                              per line. Restores, and backups with verify RestoreTest, need the key identity.
+                              SecretRef references a Secret with age keys. Backups need its "recipients" entry, with one public key
+                              per line. Restores, and backups with verify RestoreTest, need its "identity" entry.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -547,8 +549,8 @@ spec:
                             >= 0'
                       ttlSecondsAfterFinished:
                         description: |-
-                          TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept. If unset, it is kept forever.
-                          The artifact follows deletionPolicy.
+                          TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept; forever if unset.
+                          deletionPolicy applies to its data.
                         format: int32
                         type: integer
                         x-kubernetes-validations:

@@ -363,8 +363,8 @@ spec:
                     properties:
                       secretRef:
                         description: |-
-                          SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
-                          per line. Restores, and backups with verify RestoreTest, need the key identity.
+                          SecretRef references a Secret with age keys. Backups need its "recipients" entry, with one public key
+                          per line. Restores, and backups with verify RestoreTest, need its "identity" entry.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -466,9 +466,9 @@ spec:
                 type: boolean
               image:
                 description: |-
-                  Image is the server image. Defaults to the operator's default. An image without tag or digest takes its
-                  tag from version, or else from the members' current or initial image. If you remove the field, members
-                  return to status.defaultImage, but keep their version if it is newer.
+                  Image is the server image. Without a tag or digest, the tag comes from version, or else from the
+                  members' current or initial image. If unset, status.defaultImage is used, but members are never
+                  downgraded.
                 maxLength: 512
                 type: string
                 x-kubernetes-validations:
@@ -773,8 +773,8 @@ spec:
                     type: array
                 type: object
               paused:
-                description: Paused stops all changes by the operator, except to keyspace
-                  DNS names. The status is still updated.
+                description: Paused stops reconciliation. The status and keyspace
+                  DNS names are still updated.
                 type: boolean
               podTemplate:
                 description: PodTemplate customizes the members' pods. A change causes
@@ -2790,10 +2790,9 @@ spec:
                 properties:
                   finishUpgrade:
                     description: |-
-                      FinishUpgrade finalizes the upgrade to this version, as shown in status.version, once all members run
-                      it. The cluster then uses that version's features and cannot be rolled back. The field has no effect on
-                      other versions, so it can stay in the manifest: the next upgrade can be rolled back until you change
-                      it.
+                      FinishUpgrade finalizes an upgrade when set to the version that all members run (status.version). This
+                      enables that version's features and prevents a rollback. The field can stay set: a later upgrade is not
+                      finalized until you change it.
                     maxLength: 128
                     type: string
                   minReadySeconds:
@@ -3057,8 +3056,8 @@ spec:
                         properties:
                           secretRef:
                             description: |-
-                              SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
-                              per line. Restores, and backups with verify RestoreTest, need the key identity.
+                              SecretRef references a Secret with age keys. Backups need its "recipients" entry, with one public key
+                              per line. Restores, and backups with verify RestoreTest, need its "identity" entry.
                             properties:
                               name:
                                 description: Name of the Secret.
@@ -3144,9 +3143,8 @@ spec:
               version:
                 description: |-
                   Version is the server version, used as the image tag. It can change by one minor version at a time, and
-                  be rolled back until the upgrade is finished. If unset, the cluster keeps its initial version even if
-                  the operator's default changes. If you remove the field, members keep the version if all of them run
-                  it, and otherwise return to the previous one.
+                  be rolled back until the upgrade is finished. If unset, operator upgrades do not change it. Removing
+                  the field during a rollout returns members to the previous version.
                 maxLength: 128
                 type: string
                 x-kubernetes-validations:
@@ -3219,8 +3217,8 @@ spec:
                 x-kubernetes-list-type: atomic
               architectures:
                 description: |-
-                  Architectures lists the node architectures allowed for new pods, unless spec.podTemplate selects some.
-                  If empty, all are allowed.
+                  Architectures lists the CPU architectures that new pods may run on, unless spec.podTemplate overrides
+                  it. Empty allows all.
                 items:
                   type: string
                 type: array
@@ -3303,8 +3301,8 @@ spec:
                 x-kubernetes-list-type: map
               defaultImage:
                 description: |-
-                  DefaultImage is the image used if the spec sets neither version nor image. It starts as the operator's
-                  default, and later is the image of the last spec.version that all members ran.
+                  DefaultImage is used if the spec sets neither version nor image. It is the operator's default at first,
+                  and then the image of the last fully rolled out spec.version.
                 type: string
               effectiveTuning:
                 description: EffectiveTuning holds the memory settings derived from
@@ -3401,11 +3399,11 @@ spec:
                       move.
                     type: string
                   lastChangeTime:
-                    description: LastChangeTime is the time of lastChange.
+                    description: LastChangeTime is when the groups last changed.
                     format: date-time
                     type: string
                   message:
-                    description: Message is a human-readable explanation of reason.
+                    description: Message explains reason in human-readable form.
                     type: string
                   reason:
                     description: Reason is a CamelCase summary of the balancing state.
@@ -3454,13 +3452,12 @@ spec:
                     format: int32
                     type: integer
                   members:
-                    description: Members is the number of members that the cluster
-                      had.
+                    description: Members is the total number of members.
                     format: int32
                     type: integer
                   silent:
-                    description: Silent is the number of other unresponsive members.
-                      They may still have their data.
+                    description: Silent is the number of members that do not respond
+                      but may still have data.
                     format: int32
                     type: integer
                   survivor:
@@ -3586,8 +3583,8 @@ spec:
                     type: string
                   candidates:
                     description: |-
-                      Candidates is the state of each member when the survivor was chosen. The member whose Raft log ends
-                      with the highest term, then index, wins.
+                      Candidates is the state of each member at the start of the recovery. The one with the most up-to-date
+                      Raft log is chosen.
                     items:
                       description: RecoveryCandidate is one member of a cluster that
                         has lost its quorum.
@@ -3600,8 +3597,8 @@ spec:
                           format: int64
                           type: integer
                         finding:
-                          description: Finding is why the member is permanently lost,
-                            or empty if it may come back.
+                          description: Finding says why the member is lost. Empty
+                            if it may come back.
                           type: string
                         logIndex:
                           description: LogIndex is the index of the member's last
@@ -3625,7 +3622,7 @@ spec:
                     - member
                     x-kubernetes-list-type: map
                   startedAt:
-                    description: StartedAt is when the survivor was chosen.
+                    description: StartedAt is when the recovery started.
                     format: date-time
                     type: string
                   survivor:
@@ -3633,8 +3630,8 @@ spec:
                       from.
                     type: string
                   word:
-                    description: Word is the ID of this recovery in the survivor's
-                      configuration and data.
+                    description: Word is an ID that keeps the survivor from running
+                      this recovery twice.
                     type: string
                 required:
                 - allowedBy
@@ -3661,8 +3658,8 @@ spec:
                 properties:
                   administrators:
                     description: |-
-                      Administrators is true if managing keyspaces requires admin.crt from the members' Secret or a user with
-                      the root role, not just a client certificate.
+                      Administrators is true if managing keyspaces requires the admin certificate (admin.crt in the members'
+                      Secret) or the root role.
                     type: boolean
                   certificates:
                     description: Certificates in use, by name.

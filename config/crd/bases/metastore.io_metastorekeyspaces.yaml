@@ -95,8 +95,8 @@ spec:
                     type: string
                   namespace:
                     description: |-
-                      Namespace of the MetaStoreCluster. Defaults to this object's namespace, which the cluster must allow in
-                      spec.keyspaces.allowedNamespaces.
+                      Namespace of the MetaStoreCluster. Defaults to this object's namespace. The cluster must allow this
+                      object's namespace in spec.keyspaces.allowedNamespaces.
                     maxLength: 63
                     type: string
                 required:
@@ -357,8 +357,8 @@ spec:
                     properties:
                       secretRef:
                         description: |-
-                          SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
-                          per line. Restores, and backups with verify RestoreTest, need the key identity.
+                          SecretRef references a Secret with age keys. Backups need its "recipients" entry, with one public key
+                          per line. Restores, and backups with verify RestoreTest, need its "identity" entry.
                         properties:
                           name:
                             description: Name of the Secret.
@@ -590,8 +590,8 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               keyspace:
-                description: Keyspace is the name in the cluster, as shown by `metastore
-                  keyspace list`.
+                description: Keyspace is the keyspace's name, as in `metastore keyspace
+                  list`.
                 type: string
               observedGeneration:
                 description: ObservedGeneration is the generation of the spec that
@@ -599,7 +599,7 @@ spec:
                 format: int64
                 type: integer
               quotaBytes:
-                description: QuotaBytes is the effective quota.
+                description: QuotaBytes is the keyspace's effective quota.
                 format: int64
                 type: integer
               revision:
@@ -609,8 +609,8 @@ spec:
                 format: int64
                 type: integer
               secretName:
-                description: SecretName is the Secret with the certificates and the
-                  first endpoint.
+                description: SecretName is the Secret with the client certificates
+                  and endpoint.
                 type: string
               sizeBytes:
                 description: SizeBytes is the data size. It is updated when it changes

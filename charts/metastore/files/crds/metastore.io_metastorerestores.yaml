@@ -50,8 +50,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          MetaStoreRestore restores a cluster or keyspace from a backup, once. It ends as Complete or Failed, unless
-          it is waiting for user action.
+          MetaStoreRestore is a one-time restore of a cluster or keyspace from a backup. It ends as Complete or
+          Failed.
         properties:
           apiVersion:
             description: |-
@@ -100,13 +100,13 @@ spec:
                 type: string
               encryption:
                 description: |-
-                  Encryption is required for an encrypted source; its Secret must have the key identity. With
-                  source.backupRef or source.scheduleRef, it defaults to that object's encryption.
+                  Encryption is required for an encrypted source. Its Secret needs an "identity" entry. Defaults to the
+                  encryption of source.backupRef or source.scheduleRef.
                 properties:
                   secretRef:
                     description: |-
-                      SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
-                      per line. Restores, and backups with verify RestoreTest, need the key identity.
+                      SecretRef references a Secret with age keys. Backups need its "recipients" entry, with one public key
+                      per line. Restores, and backups with verify RestoreTest, need its "identity" entry.
                     properties:
                       name:
                         description: Name of the Secret.
@@ -140,9 +140,9 @@ spec:
                 type: string
               preRestoreBackup:
                 description: |-
-                  PreRestoreBackup is where the current data is backed up before an InPlace restore. If that backup
-                  fails, the restore does not start. If the source is encrypted, so is this backup, and the Secret also
-                  needs the key recipients.
+                  PreRestoreBackup is where the current data is backed up before an InPlace restore, which waits for that
+                  backup to succeed. With an encrypted source, this backup is encrypted too, and the Secret needs a
+                  "recipients" entry.
                 properties:
                   objectStore:
                     description: ObjectStore stores backups in an S3-compatible bucket.
@@ -369,8 +369,8 @@ spec:
                 properties:
                   artifact:
                     description: |-
-                      Artifact is a stored backup that has no MetaStoreBackup in this namespace. With until, it is a change
-                      archive.
+                      Artifact is a stored backup without a MetaStoreBackup in this namespace, or a change archive if until
+                      is set.
                     properties:
                       destination:
                         description: |-
@@ -850,7 +850,7 @@ spec:
                   scheduleRef:
                     description: |-
                       ScheduleRef is a MetaStoreBackupSchedule with spec.changes in the same namespace. Its change archive is
-                      restored to the point in until.
+                      restored up to spec.until.
                     properties:
                       name:
                         description: Name of the MetaStoreBackupSchedule.
@@ -881,12 +881,12 @@ spec:
               until:
                 description: |-
                   Until is the target of a point-in-time recovery. With source.scheduleRef, it defaults to the latest
-                  recovery point. With source.artifact, it marks the artifact as a change archive.
+                  time. With source.artifact, the artifact must be a change archive.
                 properties:
                   keyspace:
                     description: |-
-                      Keyspace is the keyspace that revision refers to, by its name in the cluster. If unset, it is the
-                      default keyspace. Not allowed with mode Keyspace, where revision refers to the source keyspace.
+                      Keyspace is the keyspace that revision refers to, as named in the cluster. Defaults to the default
+                      keyspace. Not allowed with mode Keyspace, which uses the source keyspace.
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
@@ -895,9 +895,9 @@ spec:
                       rule: self.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$')
                   revision:
                     description: |-
-                      Revision restores the last point at which the keyspace had this revision. After an earlier
-                      restore, a revision can exist in several histories; the restore then fails and lists a time for
-                      each. With time, it is the last such point that is not later than that time.
+                      Revision is the keyspace revision to restore. If it occurred more than once because of an earlier
+                      restore, the restore fails and lists the times; set time as well to select the last occurrence up to
+                      that time.
                     format: int64
                     type: integer
                     x-kubernetes-validations:
@@ -1096,7 +1096,7 @@ spec:
                     format: date-time
                     type: string
                   encryption:
-                    description: Encryption is age, or empty for none.
+                    description: Encryption is "age", or empty if unencrypted.
                     type: string
                   format:
                     description: Format is the version of the storage format.
@@ -1108,7 +1108,7 @@ spec:
                     format: int64
                     type: integer
                   keys:
-                    description: Keys is the number of keys.
+                    description: Keys is the number of keys in the backup.
                     format: int64
                     type: integer
                   memberID:
@@ -1173,11 +1173,12 @@ spec:
                       by its name in the archive.
                     type: string
                   revision:
-                    description: Revision is the keyspace's revision at that time.
+                    description: Revision is the keyspace's revision at the recovery
+                      point.
                     format: int64
                     type: integer
                   time:
-                    description: Time is when the cluster had this state.
+                    description: Time is the timestamp of the recovery point.
                     format: date-time
                     type: string
                 required:
