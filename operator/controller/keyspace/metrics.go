@@ -18,9 +18,9 @@ var notReadySinceGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 
 func init() { metrics.Registry.MustRegister(notReadySinceGauge) }
 
-// setMetrics updates the metrics from the status of a MetaStoreKeyspace. c is its cluster, or nil. Keyspaces
-// of a hibernated cluster get no not-ready series, because the series has no cluster label by which an alert
-// rule could ignore them.
+// setMetrics updates the metrics from the status of a MetaStoreKeyspace. c is its cluster, or nil. It omits
+// notReadySinceGauge while the cluster is hibernated. The gauge has no cluster label, so an alert rule could
+// not filter out such keyspaces.
 func setMetrics(k *v1alpha1.MetaStoreKeyspace, c *v1alpha1.MetaStoreCluster) {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) || c != nil && c.Spec.Hibernated {

@@ -19,7 +19,9 @@ func Next(w State) Decision {
 			"belongs to a previous object with this name", w.SecretName)}
 	}
 	waitReasons := []*WaitReason{w.ClusterRejectionReason, w.ClusterUnreachableReason}
-	if !w.PreviouslyCreated { // a new keyspace also waits for DNS routing, without which the members may not serve keyspaces yet
+	// A new keyspace also waits until the cluster reports that keyspace host names resolve. Until then, the
+	// members might not serve keyspaces.
+	if !w.PreviouslyCreated {
 		waitReasons = append(waitReasons, w.DNSNotReadyReason)
 	}
 	for _, h := range waitReasons {

@@ -118,11 +118,11 @@ type EngineImport struct {
 // closes the old engine and calls RemoveReplacedEngines.
 func (i *EngineImport) Activate() error {
 	if err := i.engines.fs.SyncDir(i.engines.dir); err != nil {
-		return fmt.Errorf("switch to the imported engine: %w", err)
+		return fmt.Errorf("activate the new storage engine directory: %w", err)
 	}
 	i.replacedEngineNumber = i.engines.loadCurrentEngineNumber()
 	if err := i.engines.setCurrentEngine(i.engineNumber); err != nil {
-		return fmt.Errorf("switch to the imported engine: %w", err)
+		return fmt.Errorf("activate the new storage engine directory: %w", err)
 	}
 	return nil
 }

@@ -80,7 +80,6 @@ type ProposalTracker struct {
 	pendingBytes int
 	stopped      bool
 	failedCount  atomic.Uint64
-	addedCount   uint64
 }
 
 // NewProposalTracker returns the ProposalTracker for a member that is starting. origin is stored in each
@@ -130,7 +129,6 @@ func (p *ProposalTracker) add(w *ProposalWaiter) error {
 		p.failedCount.Add(1)
 		return ErrTooManyRequests
 	}
-	p.addedCount++
 	p.pendingCount.Add(1)
 	p.pendingBytes += w.command.SizeBytes()
 	if w.memberChange != nil {
