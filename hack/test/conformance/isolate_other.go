@@ -12,7 +12,7 @@ import (
 
 const (
 	initSubcommand = "inside-namespaces"
-	hostsName  = "hosts"
+	hostsName      = "hosts"
 )
 
 var errNeedsLinux = errors.New("the conformance suites require Linux namespaces")
