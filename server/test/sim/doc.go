@@ -4,7 +4,7 @@
 //
 // The members run the production code of the packages driver, replica, wal, state, mvcc, lease and watch, and
 // of the memory engine. In production, the driver's five goroutines run whenever they have work. Here the
-// seed decides which of them takes the next step (see driver.Manual). A step runs as a coroutine that can be
+// seed decides which of them takes the next step (see driver.ManualDriver). A step runs as a coroutine that can be
 // preempted at every disk operation, so a crash, or any action of another goroutine or member, can fall
 // between any two operations.
 //
