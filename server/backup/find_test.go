@@ -25,7 +25,7 @@ func TestShortNames(t *testing.T) {
 		t.Errorf("the only backup is %+v: %v", m, err)
 	}
 	_, err := verify("apps/store", "")
-	wantReason(t, "a folder of backups", err, failure.NotFound)
+	wantReason(t, "a directory of backups", err, failure.NotFound)
 	_, err = verify("apps/store/b", "5")
 	wantReason(t, "the backup of no such cluster", err, failure.NotFound)
 

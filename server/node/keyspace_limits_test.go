@@ -156,7 +156,7 @@ func TestDeletedKeyspaceFailsRequestsAndWatches(t *testing.T) {
 			t.Errorf("the watch gets %+v", w)
 		}
 	case <-time.After(30 * time.Second):
-		t.Error("the watch goes on")
+		t.Error("the watch is still open")
 	}
 	createKeyspaces(t, n, "a")
 	if r, err := clientFor(t, n, "a."+keyspaceDomain).Get(ctx, "", clientv3.WithPrefix()); err != nil || r.Count != 0 || r.Header.Revision == 1 {

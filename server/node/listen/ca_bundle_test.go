@@ -51,7 +51,7 @@ func TestClientCABundleIsReloaded(t *testing.T) {
 	let(first, true, "the first authority's at the start")
 	let(second, false, "a stranger's")
 	copyFiles(t, trusted, a.file, b.file)
-	let(first, true, "the first authority's beside the second")
+	let(first, true, "a client of the first CA while both CAs are trusted")
 	let(second, true, "the second authority's when it is added")
 	copyFiles(t, trusted, b.file)
 	let(first, false, "the first authority's when it is gone")

@@ -230,7 +230,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 	r.trust(newTestCA(t, "own"))
 	if _, err := silent.Recv(); err == nil {
-		t.Error("the watch goes on")
+		t.Error("the watch is still open")
 	}
 }
 

@@ -46,7 +46,7 @@ func TestIdleGroupReleasesWALOnFullVolume(t *testing.T) {
 			}
 		}
 		if size := l.SizeBytes(); size > mostBytes+mostBytes/4 {
-			t.Fatalf("the log has grown to %d bytes, and the volume has room for %d", size, mostBytes)
+			t.Fatalf("the log has grown to %d bytes, but the volume holds only %d", size, mostBytes)
 		}
 	}
 }

@@ -102,7 +102,7 @@ func testSlowDisk(t *testing.T, h *history, members []*member.Member, m *member.
 	t.Logf("%s leads after %s", next.Name, time.Since(began).Round(time.Millisecond))
 	time.Sleep(longStall)
 	h.awaitProgressAt(50, rest...)
-	t.Logf("the disk of %s stands still for %s: elsewhere %s, at it %s; then %s leads",
+	t.Logf("the disk of %s stalls for %s: elsewhere %s, at it %s; then %s leads",
 		m.Name, time.Since(began).Round(time.Millisecond), h.latencySummary(rest...), h.latencySummary(m), member.Leader(t, members).Name)
 	renewed()
 	v.thaw()
@@ -114,7 +114,7 @@ func testSlowDisk(t *testing.T, h *history, members []*member.Member, m *member.
 		v.thaw()
 		time.Sleep(stallGap)
 	}
-	t.Logf("the disk of %s stands still for %s of each %s: elsewhere %s, at it %s", who, shortStall, shortStall+stallGap, h.latencySummary(rest...), h.latencySummary(m))
+	t.Logf("the disk of %s stalls for %s of each %s: elsewhere %s, at it %s", who, shortStall, shortStall+stallGap, h.latencySummary(rest...), h.latencySummary(m))
 	h.nextRound()
 	h.awaitProgressAt(20, members...)
 }
