@@ -7,7 +7,7 @@ const (
 	// EtcdVersion is the etcd release whose API the server implements.
 	EtcdVersion = "3.7.3"
 	// Version is the version of MetaStore.
-	Version = "0.2.0"
+	Version = "0.3.0"
 )
 
 // storageVersion returns the storage version that etcd would report at the current cluster version.

@@ -110,9 +110,9 @@ func TestChartArchitectures(t *testing.T) {
 func TestChartImages(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("a", 64)
 	for _, c := range []struct{ set, operator, server string }{
-		{"replicas=2", "metastore.io/metastore-operator:0.2.0", "metastore.io/metastore:0.2.0"},
-		{"image.registry=mirror.test:5000,serverImage.registry=mirror.test:5000", "mirror.test:5000/metastore-operator:0.2.0", "mirror.test:5000/metastore:0.2.0"},
-		{"image.registry=,image.repository=a.test/b/c,image.tag=v2", "a.test/b/c:v2", "metastore.io/metastore:0.2.0"},
+		{"replicas=2", "metastore.io/metastore-operator:0.3.0", "metastore.io/metastore:0.3.0"},
+		{"image.registry=mirror.test:5000,serverImage.registry=mirror.test:5000", "mirror.test:5000/metastore-operator:0.3.0", "mirror.test:5000/metastore:0.3.0"},
+		{"image.registry=,image.repository=a.test/b/c,image.tag=v2", "a.test/b/c:v2", "metastore.io/metastore:0.3.0"},
 		{"image.digest=" + digest + ",serverImage.digest=" + digest + ",serverImage.tag=v3", "metastore.io/metastore-operator@" + digest, "metastore.io/metastore:v3@" + digest},
 	} {
 		d := template(t, "metastore", "--set", c.set).ofKind("Deployment")[0]

@@ -253,7 +253,7 @@ spec:
             secretKeyRef:
               key: endpoint
               name: blue-keyspace
-        image: metastore.io/metastore:0.2.0
+        image: metastore.io/metastore:0.3.0
         livenessProbe:
           exec:
             command:

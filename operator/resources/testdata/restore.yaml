@@ -405,7 +405,7 @@ spec:
         env:
         - name: TMPDIR
           value: /scratch
-        image: metastore.io/metastore:0.2.0
+        image: metastore.io/metastore:0.3.0
         livenessProbe:
           exec:
             command:
@@ -524,7 +524,7 @@ spec:
         env:
         - name: TMPDIR
           value: /scratch
-        image: metastore.io/metastore:0.2.0
+        image: metastore.io/metastore:0.3.0
         livenessProbe:
           exec:
             command:
@@ -640,7 +640,7 @@ spec:
         env:
         - name: TMPDIR
           value: /scratch
-        image: metastore.io/metastore:0.2.0
+        image: metastore.io/metastore:0.3.0
         livenessProbe:
           exec:
             command:
@@ -758,7 +758,7 @@ spec:
         env:
         - name: TMPDIR
           value: /scratch
-        image: metastore.io/metastore:0.2.0
+        image: metastore.io/metastore:0.3.0
         livenessProbe:
           exec:
             command:
