@@ -16,8 +16,8 @@ const topKeyspacesPerRanking = 10
 
 var (
 	descKeyspaceSize = newMetricDesc("metastore_keyspace_size_bytes", "Size of a keyspace in bytes. Per-keyspace series cover only "+
-		"the largest, fullest and most throttled keyspaces.", "keyspace")
-	descKeyspaceQuota            = newMetricDesc("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes.", "keyspace")
+		"the ten largest, the ten fullest and the ten most throttled keyspaces.", "keyspace")
+	descKeyspaceQuota            = newMetricDesc("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes. Absent if the quota is disabled.", "keyspace")
 	descKeyspaceRejectedRequests = newMetricDesc("metastore_keyspace_refused_requests_total", "Total number of requests and watchers that this "+
 		"member rejected because of the keyspace's limits.", "keyspace")
 )

@@ -26,7 +26,7 @@ func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descHasLeader           = newMetricDesc("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.")
+	descHasLeader           = newMetricDesc("etcd_server_has_leader", "1 if this member knows of a leader, 0 otherwise.")
 	descIsLeader            = newMetricDesc("etcd_server_is_leader", "Whether or not this member is a leader. 1 if is, 0 otherwise.")
 	descIsLearner           = newMetricDesc("etcd_server_is_learner", "Whether or not this member is a learner. 1 if is, 0 otherwise.")
 	descLeaderChanges       = newMetricDesc("etcd_server_leader_changes_seen_total", "The number of leader changes seen.")
@@ -37,11 +37,11 @@ var (
 	descQuotaBackendBytes   = newMetricDesc("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
 	descHealthSuccess       = newMetricDesc("etcd_server_health_success", "The total number of successful health checks.")
 	descHealthFailures      = newMetricDesc("etcd_server_health_failures", "The total number of failed health checks.")
-	descServerVersion       = newMetricDesc("etcd_server_version", "Which version is running. 1 for 'server_version' label with current version.", "server_version")
+	descServerVersion       = newMetricDesc("etcd_server_version", "Version of etcd whose API this member implements. The value is always 1.", "server_version")
 	descGoVersion           = newMetricDesc("etcd_server_go_version", "Which Go version server is running with. 1 for 'server_go_version' label with current version.", "server_go_version")
 	descServerID            = newMetricDesc("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.", "server_id")
-	descClusterVersion      = newMetricDesc("etcd_cluster_version", "Which version is running. 1 for 'cluster_version' label with current cluster version", "cluster_version")
-	descKnownPeers          = newMetricDesc("etcd_network_known_peers", "The current number of known peers.", "Local", "Remote")
+	descClusterVersion      = newMetricDesc("etcd_cluster_version", "Major and minor etcd version of the cluster. The value is always 1.", "cluster_version")
+	descKnownPeers          = newMetricDesc("etcd_network_known_peers", "1 for each member of the cluster that this member knows, including itself.", "Local", "Remote")
 	descClientReceivedBytes = newMetricDesc("etcd_network_client_grpc_received_bytes_total", "The total number of bytes received from grpc clients.")
 	descClientSentBytes     = newMetricDesc("etcd_network_client_grpc_sent_bytes_total", "The total number of bytes sent to grpc clients.")
 	descBuildInfo           = newMetricDesc("metastore_build_info", "Version of MetaStore that is running. The value is always 1.", "version")

@@ -64,27 +64,27 @@ func newCommand() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:           "metastore-operator",
-		Short:         "Runs MetaStore clusters on Kubernetes",
+		Short:         "Run the operator, which manages MetaStore clusters on Kubernetes",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE:          func(*cobra.Command, []string) error { return run(o) },
 	}
 	f := cmd.Flags()
-	f.BoolVar(&o.leaderElect, "leader-elect", false, "enable leader election, so that only one operator replica is active at a time")
-	f.StringVar(&o.leaseName, "leader-election-id", defaultLeaseName, "name of the leader election Lease; operators that watch different "+
-		"namespaces need different names")
-	f.StringVar(&o.metricsAddr, "metrics-bind-address", ":8080", "address of the metrics endpoint; 0 disables it")
-	f.StringVar(&o.probeAddr, "health-probe-bind-address", ":8081", "address of /healthz and /readyz")
-	f.StringVar(&o.watchNamespace, "namespace", "", "namespace to watch; empty means all namespaces")
-	f.StringVar(&o.serverImage, "server-image", resources.DefaultServerImage, "default image for members whose spec does not set one")
-	f.StringSliceVar(&o.imageArchitectures, "architectures", nil, "architectures that the server image supports, amd64 or arm64; "+
-		"members run only on such nodes. Defaults to the operator's own architecture")
-	f.StringVar(&o.clusterDomain, "cluster-domain", "", "DNS domain of the Kubernetes cluster, used in certificates; by default "+
-		"detected from the operator's pod")
-	f.IntVar(&o.maxConcurrentReconciles, "concurrency", 4, "maximum number of concurrent reconciles per controller")
-	f.DurationVar(&o.memberStatusTimeout, "member-timeout", 2*time.Second, "timeout for status requests to the members of a cluster")
-	f.StringVar(&o.logLevel, "log-level", "info", "log level: debug, info, warn or error")
+	f.BoolVar(&o.leaderElect, "leader-elect", false, "Enable leader election, so that only one operator replica is active at a time.")
+	f.StringVar(&o.leaseName, "leader-election-id", defaultLeaseName, "Name of the leader election Lease. Operators that watch different "+
+		"namespaces need different names.")
+	f.StringVar(&o.metricsAddr, "metrics-bind-address", ":8080", "Address on which to serve /metrics (0 disables it).")
+	f.StringVar(&o.probeAddr, "health-probe-bind-address", ":8081", "Address on which to serve /healthz and /readyz.")
+	f.StringVar(&o.watchNamespace, "namespace", "", "Namespace to watch (default: all namespaces).")
+	f.StringVar(&o.serverImage, "server-image", resources.DefaultServerImage, "Server image for clusters whose spec does not set one.")
+	f.StringSliceVar(&o.imageArchitectures, "architectures", nil, "Comma-separated list of the architectures that the server image supports: amd64, arm64. "+
+		"Members run only on such nodes (default: the operator's own architecture).")
+	f.StringVar(&o.clusterDomain, "cluster-domain", "", "DNS domain of the Kubernetes cluster, used in certificates (default: "+
+		"detected from the operator's pod).")
+	f.IntVar(&o.maxConcurrentReconciles, "concurrency", 4, "Maximum number of concurrent reconciles per controller.")
+	f.DurationVar(&o.memberStatusTimeout, "member-timeout", 2*time.Second, "Timeout for status requests to the members of a cluster.")
+	f.StringVar(&o.logLevel, "log-level", "info", "Log level: debug, info, warn or error.")
 	return cmd
 }
 

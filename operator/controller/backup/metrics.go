@@ -12,11 +12,11 @@ import (
 var (
 	backupsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_backups_total",
-		Help: "Number of finished backups, by outcome (Complete or Failed).",
+		Help: "Total number of finished cluster backups, by outcome (Complete or Failed). Keyspace backups are not counted.",
 	}, []string{"namespace", "cluster", "outcome"})
 	backupDuration = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "metastore_operator_backup_duration_seconds",
-		Help:    "Duration of completed backups in seconds, measured from their first attempt.",
+		Help:    "Duration of completed cluster backups in seconds, measured from their first attempt.",
 		Buckets: prometheus.ExponentialBuckets(1, 4, 8), // the largest bucket is about 4.5 hours
 	}, []string{"namespace", "cluster"})
 )

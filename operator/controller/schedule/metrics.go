@@ -15,11 +15,11 @@ import (
 // are derived from the schedule's status, so they survive operator restarts.
 var (
 	recoveryWindowStartGauge = newTimestampGauge("metastore_operator_changes_from_timestamp_seconds",
-		"Start of the recovery window, as a Unix timestamp. Absent if there is none.")
+		"Start of a schedule's recovery window, as a Unix timestamp, updated about once a minute. Absent if there is none.")
 	recoveryWindowEndGauge = newTimestampGauge("metastore_operator_changes_until_timestamp_seconds",
-		"End of the recovery window, as a Unix timestamp, updated about once a minute. Absent if there is none.")
+		"End of a schedule's recovery window, as a Unix timestamp, updated about once a minute. Absent if there is none.")
 	archiveLaggingSinceGauge = newTimestampGauge("metastore_operator_changes_behind_since_timestamp_seconds",
-		"Unix timestamp since which the change archive has been lagging. Absent while it is current or paused.")
+		"Unix timestamp since which the change archive has been lagging. Absent while it is current or intentionally paused.")
 	lastArchiveGapTimeGauge = newTimestampGauge("metastore_operator_changes_last_gap_timestamp_seconds",
 		"Unix timestamp at which the last gap in the change archive was detected. Absent if there was none.")
 )

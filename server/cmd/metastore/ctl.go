@@ -18,7 +18,10 @@ the endpoint is 127.0.0.1:2379. Flags and ETCDCTL_* variables override these def
 
 If authentication is enabled, most commands need credentials: use
 --user root:PASSWORD, or --user root --password-stdin, which prompts for the
-password on a terminal and otherwise reads it from standard input.`
+password on a terminal and otherwise reads it from standard input.
+
+Unlike etcdctl, ctl has --password-stdin, snapshot restore and snapshot status,
+and has no completion command.`
 
 // newCtlCommand returns the command that embeds etcdctl. etcdctl's command tree is built only when ctl runs,
 // because the server needs neither those commands nor their flags.

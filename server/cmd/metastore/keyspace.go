@@ -92,6 +92,7 @@ func newKeyspaceCommand() *cobra.Command {
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.registerFlags(cmd.PersistentFlags())
+	cmd.PersistentFlags().Lookup("timeout").Usage += " The default does not apply to export, import, move and restore."
 	cmd.AddCommand(c.newKeyspaceCreateCommand(), c.newKeyspaceListCommand(), c.newKeyspaceGetCommand(), c.newKeyspaceSetCommand(), c.newKeyspaceCompactCommand(), c.newKeyspaceDisarmCommand(), c.newKeyspaceMoveCommand(), c.newKeyspaceDeleteCommand(), c.newKeyspaceUndeleteCommand(), c.newKeyspaceImportCommand(), c.newKeyspaceRestoreCommand(), c.newKeyspaceExportCommand())
 	return cmd
 }

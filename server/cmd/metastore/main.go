@@ -33,6 +33,20 @@ import (
 	"metastore.io/metastore/server/sys/processors"
 )
 
+const rootLongHelp = `A replicated metadata store that implements the etcd v3 API. Without a command,
+metastore runs a member. It accepts etcd's flags and adds its own: --storage-engine,
+--keyspace-domain, --admin-trusted-ca-file, --raft-groups, --force-new-cluster-once
+and those that start with --rocksdb-.
+
+Each flag except --help and --version has an environment variable, such as
+ETCD_DATA_DIR for --data-dir. Setting both a flag and its variable is an error.
+
+--config-file reads a YAML file in etcd's format, whose top-level keys are flag names.
+With a file, etcd's flags and their variables are ignored. MetaStore's own flags and
+their variables still apply, unless the file also sets them. An unknown key is ignored
+with a warning, but a key that resembles one of MetaStore's own flags is an error. If a
+key is repeated, the last value is used.`
+
 func main() { os.Exit(run(os.Args[1:])) }
 
 func run(args []string) int {
@@ -66,7 +80,7 @@ func newRootCommand() *cobra.Command {
 	var f serverflags.Flags
 	root := &cobra.Command{
 		Use:           "metastore",
-		Short:         "A replicated metadata store that implements the etcd v3 API",
+		Long:          rootLongHelp,
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,

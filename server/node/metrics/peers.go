@@ -34,15 +34,15 @@ func newPeerMetrics() *peerMetrics {
 	}
 	return &peerMetrics{
 		activePeers: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "etcd_network_active_peers", Help: "The current number of active peer connections.",
+			Name: "etcd_network_active_peers", Help: "1 if this member is connected to the peer, 0 if it has disconnected.",
 		}, []string{"Local", "Remote"}),
 		disconnectsTotal: counter("disconnected_peers_total", "The total number of disconnected peers.", "Local", "Remote"),
 		sentBytes:        counter("peer_sent_bytes_total", "The total number of bytes sent to peers.", "To"),
 		receivedBytes:    counter("peer_received_bytes_total", "The total number of bytes received from peers.", "From"),
-		sendFailures:     counter("peer_sent_failures_total", "The total number of send failures from peers.", "To"),
-		receiveFailures:  counter("peer_received_failures_total", "The total number of receive failures from peers.", "From"),
+		sendFailures:     counter("peer_sent_failures_total", "The total number of failures to send to peers.", "To"),
+		receiveFailures:  counter("peer_received_failures_total", "The total number of failures to receive from peers.", "From"),
 		roundTripDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "etcd_network_peer_round_trip_time_seconds", Help: "Round-Trip-Time histogram between peers",
+			Name: "etcd_network_peer_round_trip_time_seconds", Help: "The round-trip time to a peer.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 		}, []string{"To"}),
 		snapshotSends:    newSnapshotTransferMetrics("send", "sends", "To"),
@@ -53,11 +53,11 @@ func newPeerMetrics() *peerMetrics {
 func newSnapshotTransferMetrics(verb, nouns, label string) snapshotTransferMetrics {
 	name, labels := "etcd_network_snapshot_"+verb, []string{label}
 	return snapshotTransferMetrics{
-		successesTotal:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_success", Help: "Total number of successful snapshot " + nouns}, labels),
-		failuresTotal:     prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_failures", Help: "Total number of snapshot " + verb + " failures"}, labels),
-		inflightTransfers: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name + "_inflights_total", Help: "Total number of inflight snapshot " + nouns}, labels),
+		successesTotal:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_success", Help: "Total number of successful snapshot " + nouns + "."}, labels),
+		failuresTotal:     prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_failures", Help: "Total number of snapshot " + verb + " failures."}, labels),
+		inflightTransfers: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name + "_inflights_total", Help: "Number of snapshot " + nouns + " in progress."}, labels),
 		transferDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: name + "_total_duration_seconds", Help: "Total latency distributions of v3 snapshot " + nouns,
+			Name: name + "_total_duration_seconds", Help: "The duration of successful snapshot " + nouns + ".",
 			Buckets: prometheus.ExponentialBuckets(0.1, 2, 10),
 		}, labels),
 	}

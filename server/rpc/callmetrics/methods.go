@@ -48,7 +48,7 @@ func NewGRPCMetrics(histograms bool) *GRPCMetrics {
 	if histograms {
 		m.handlingSeconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "grpc_server_handling_seconds", Buckets: prometheus.DefBuckets,
-			Help: "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
+			Help: "The latency of RPCs handled by the server. Exported only with --metrics=extensive.",
 		}, []string{"grpc_type", "grpc_service", "grpc_method"})
 	}
 	return m

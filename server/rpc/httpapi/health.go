@@ -170,7 +170,7 @@ type HealthCheckMetrics struct {
 func NewHealthCheckMetrics() HealthCheckMetrics {
 	return HealthCheckMetrics{
 		lastResultGauge: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "etcd_server_healthcheck", Help: "The result of each kind of healthcheck.",
+			Name: "etcd_server_healthcheck", Help: "The last result of each health check: 1 for success, 0 for failure.",
 		}, []string{"type", "name"}),
 		checksTotal: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_server_healthchecks_total", Help: "The total number of each kind of healthcheck.",
