@@ -3,10 +3,10 @@ name: ""
 labels: {}
 annotations: {}
 
-# The MetaStoreCluster spec (see docs/reference.md). The API server validates it.
+# The MetaStoreCluster spec (see docs/reference/crds.md). The API server validates it.
 spec:
   replicas: 3
   engine: RocksDB
   storage:
     size: 10Gi
-  # networkPolicy: {}   # only members reach port 2380, see docs/connect.md
+  # networkPolicy: {}   # only members reach port 2380, see docs/operate/security.md

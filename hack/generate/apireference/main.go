@@ -14,10 +14,9 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const pageHeader = `# Reference
-
-Generated from the Go types by ` + "`make generate`" + `. Sizes are quantities such as 10Gi; what is not required may be left out.
-`
+const pageHeader = "# Custom resources (CRDs)\n\n" +
+	"This page lists every field of the custom resources; `make generate` generates it from the Go types in `api/v1alpha1`. " +
+	"A field is optional unless it is marked as required. Sizes are Kubernetes quantities, such as `10Gi`.\n"
 
 func main() {
 	if len(os.Args) < 3 {
@@ -58,7 +57,7 @@ func writeKind(out *bytes.Buffer, name, version string, schema *apiextensionsv1.
 		if p.Description != "" {
 			fmt.Fprintf(out, "%s\n\n", tableText(p.Description))
 		}
-		fmt.Fprintf(out, "| field | type | |\n| --- | --- | --- |\n")
+		fmt.Fprintf(out, "| Field | Type | Description |\n| --- | --- | --- |\n")
 		writeFields(out, "", &p)
 	}
 }
