@@ -15,15 +15,6 @@ const LabelPurpose = "metastore.io/purpose"
 // deletion has failed for 15 minutes.
 const FinalizerArtifact = "metastore.io/backup-artifact"
 
-// Terminal conditions of a MetaStoreBackup, in addition to Ready, Reconciling and Stalled. One of them
-// eventually becomes True and stays True.
-const (
-	// ConditionComplete is True once the artifact is stored and verified.
-	ConditionComplete = "Complete"
-	// ConditionFailed is True once the backup has failed permanently.
-	ConditionFailed = "Failed"
-)
-
 // MetaStoreBackup is one backup of a MetaStoreCluster or of a single MetaStoreKeyspace. It always ends as
 // Complete or Failed.
 //

@@ -2,10 +2,6 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// ConditionChangesCurrent, on a MetaStoreBackupSchedule, is True if the change archive lags by at most 30
-// seconds. It is absent without spec.changes.
-const ConditionChangesCurrent = "ChangesCurrent"
-
 // Defaults for the fields of ChangesSpec.
 const (
 	DefaultChangesEverySeconds = int32(10)

@@ -236,19 +236,6 @@ const (
 	KeyspaceBackup KeyspaceDeletionPolicy = "BackupThenDelete"
 )
 
-// Reasons of Ready=False that still allow a keyspace restore.
-const (
-	// ReasonAwaitingRestore means that the keyspace is waiting for its bootstrap restore.
-	ReasonAwaitingRestore = "AwaitingRestore"
-	// ReasonKeyspaceFull means that the keyspace has reached its quota.
-	ReasonKeyspaceFull = "Full"
-	// ReasonKeyspaceCorrupt means that the members' data is inconsistent.
-	ReasonKeyspaceCorrupt = "Corrupt"
-)
-
-// ConditionIsolated is True if only the keyspace's own clients can access it.
-const ConditionIsolated = "Isolated"
-
 // MetaStoreKeyspaceStatus holds the endpoints and usage of a keyspace.
 type MetaStoreKeyspaceStatus struct {
 	// ObservedGeneration is the generation of the spec that this status reflects.

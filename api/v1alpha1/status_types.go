@@ -4,49 +4,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Condition types of a MetaStoreCluster.
-const (
-	// ConditionReady is True when the cluster is serving and matches its spec.
-	ConditionReady = "Ready"
-	// ConditionReconciling is True while the operator is making changes. It is absent otherwise, and while
-	// the cluster is stalled.
-	ConditionReconciling = "Reconciling"
-	// ConditionStalled is True while the cluster needs manual intervention, and absent otherwise.
-	ConditionStalled = "Stalled"
-	// ConditionAvailable is True when the cluster has quorum, and Unknown when the operator cannot tell.
-	ConditionAvailable = "Available"
-	// ConditionAllMembersReady is True when every desired member is a ready voter.
-	ConditionAllMembersReady = "AllMembersReady"
-	// ConditionUpToDate is True when every pod runs the latest revision of the pod template.
-	ConditionUpToDate = "UpToDate"
-	// ConditionMembersSpread is False while one node runs a majority of the members, so that its
-	// failure loses quorum. It does not affect Ready, and is absent for a single member.
-	ConditionMembersSpread = "MembersSpread"
-	// ConditionUpgradeFinished is True when the cluster uses the newest feature level that its
-	// members support, and False while an upgrade can be rolled back. It does not affect Ready.
-	ConditionUpgradeFinished = "UpgradeFinished"
-	// ConditionTLSReady is True when the members use the TLS modes in spec.tls and have valid certificates.
-	// It is absent without TLS.
-	ConditionTLSReady = "TLSReady"
-	// ConditionStorageHealthy is False while an alarm is active or a volume is full.
-	ConditionStorageHealthy = "StorageHealthy"
-	// ConditionNetworkPolicyReady is True when the NetworkPolicy exists, whether or not the network plugin
-	// enforces it. It is absent without spec.networkPolicy.
-	ConditionNetworkPolicyReady = "NetworkPolicyReady"
-	// ConditionKeyspacesReady is True when the keyspace DNS names route to the ready members and the members
-	// are configured for them. It is absent without spec.keyspaces.
-	ConditionKeyspacesReady = "KeyspacesReady"
-	// ConditionAuthReady is True when authentication is enabled as spec.auth requests and the root password
-	// matches the Secret. It is absent if authentication is neither enabled nor requested.
-	ConditionAuthReady = "AuthReady"
-	// ConditionBackupCurrent is True when the latest complete backup is as recent as every
-	// MetaStoreBackupSchedule requires. It is absent if no schedule requires one.
-	ConditionBackupCurrent = "BackupCurrent"
-	// ConditionConfigValid is False when the spec cannot be satisfied, for example if the cache is larger
-	// than the memory limit.
-	ConditionConfigValid = "ConfigValid"
-)
-
 // OperationType is the kind of an operation.
 type OperationType string
 

@@ -15,7 +15,6 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/plugin/advice"
 	"metastore.io/metastore/operator/plugin/kubeapi"
 	"metastore.io/metastore/operator/resources"
@@ -43,7 +42,7 @@ func (s *cliSession) observeCluster(ctx context.Context, name string) (*advice.O
 	s.warnIfError(err)
 	s.warnIfError(s.observeBackups(ctx, f))
 	f.OperatorDeployments, f.IsOperatorListComplete = s.listOperatorDeployments(ctx)
-	if f.Condition(v1alpha1.ConditionStalled).Reason == plan.ReasonUnmanagedMember {
+	if f.Condition(v1alpha1.ConditionStalled).Reason == v1alpha1.ReasonUnmanagedMember {
 		f.MemberIDsWithoutPod, err = s.listMemberIDsWithoutPod(ctx, f)
 		s.warnIfError(err)
 	}

@@ -209,7 +209,7 @@ func (s *cliSession) createRestore(ctx context.Context, w waitFlags, target back
 			return r.Status.Conditions, nil
 		},
 	})
-	if f := (*operationFailedError)(nil); errors.As(err, &f) && f.Reason == "WrongCluster" {
+	if f := (*operationFailedError)(nil); errors.As(err, &f) && f.Reason == v1alpha1.ReasonCommandWrongCluster {
 		return fmt.Errorf("%w; to use this data anyway, add --allow-foreign-cluster", err)
 	}
 	if err != nil {

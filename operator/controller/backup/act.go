@@ -32,18 +32,18 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup
 	}
 	err := r.executeAction(ctx, o, d.Action)
 	if d.Action == backup.StartArtifactDeleteJob && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		d.EmitWarningEvent, d.Reason = true, "ArtifactLeft"
+		d.EmitWarningEvent, d.Reason = true, v1alpha1.ReasonBackupArtifactLeft
 		d.Message = "Keeping the artifact, because the namespace is being deleted and no Job can be created in it"
 		err = r.executeAction(ctx, o, backup.RemoveFinalizer)
 	}
 	if err != nil {
 		if !kube.IsStaleReadError(err) {
-			r.EventRecorder.Eventf(o.backup, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.backup, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
 	message := d.Message
-	if d.Reason == "ArtifactLeft" {
+	if d.Reason == v1alpha1.ReasonBackupArtifactLeft {
 		message = fmt.Sprintf("%s (%s)", d.Message, o.backup.Status.Location)
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)

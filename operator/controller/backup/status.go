@@ -56,7 +56,7 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
-		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
+		reason, message = v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
 	switch {
 	case o.plannerState.Outcome != "":
@@ -91,7 +91,7 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 func (r *Reconciler) reportStatusChange(o *observedBackup, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	if d.Action == backup.NoAction && after != nil && (before == nil || before.Reason != after.Reason) && after.Reason != "Running" {
+	if d.Action == backup.NoAction && after != nil && (before == nil || before.Reason != after.Reason) && after.Reason != v1alpha1.ReasonBackupRunning {
 		r.EventRecorder.Eventf(updated, nil, eventType(d.EmitWarningEvent), after.Reason, "Backup", "%s", after.Message)
 	}
 	if d.Outcome != "" {

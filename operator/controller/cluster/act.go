@@ -10,6 +10,7 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/member"
 	plan "metastore.io/metastore/operator/plan/cluster"
@@ -26,7 +27,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedCluste
 	o.recordStepMetrics(d, err)
 	if err != nil {
 		if !isTransientError(err) {
-			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Step.Action), "%s: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Step.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Step, err)
 	}

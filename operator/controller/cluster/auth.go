@@ -134,10 +134,10 @@ func (o *observedCluster) toPlannerAuth() plan.AuthState {
 		EnabledInSpec: o.cluster.Spec.Auth != nil, PasswordAvailable: a.desiredPassword != "" && !a.secretNameConflict, EnabledByOperator: a.storedRootPassword() != "",
 		StatusKnown: members.IsKnown, Enabled: members.Enabled,
 		PasswordAccepted: members.AcceptedRootPassword != "", PasswordUpToDate: members.AcceptedRootPassword != "" && members.AcceptedRootPassword == a.desiredPassword,
-		ProblemReason: plan.ReasonCredentialsMissing, ProblemMessage: a.problemMessage,
+		ProblemReason: v1alpha1.ReasonCredentialsMissing, ProblemMessage: a.problemMessage,
 	}
 	if members.Enabled && !out.PasswordAccepted {
-		out.ProblemReason, out.ProblemMessage = plan.ReasonCredentialsRefused, o.authFailureMessage()
+		out.ProblemReason, out.ProblemMessage = v1alpha1.ReasonCredentialsRefused, o.authFailureMessage()
 	}
 	return out
 }
@@ -182,13 +182,13 @@ func (o *observedCluster) authReadyCondition() (c metav1.Condition, ok bool) {
 	case a.ProblemMessage != "":
 		return kube.FalseCondition(a.ProblemReason, a.ProblemMessage), true
 	case !a.StatusKnown:
-		return kube.UnknownCondition(plan.ReasonMembersUnreachable, "cannot determine whether authentication is enabled without quorum"), true
+		return kube.UnknownCondition(v1alpha1.ReasonMembersUnreachable, "cannot determine whether authentication is enabled without quorum"), true
 	case a.EnabledInSpec != a.Enabled:
-		return kube.FalseCondition("AuthDiffers", fmt.Sprintf("authentication does not match the spec yet (enabled: %t)", a.Enabled)), true
+		return kube.FalseCondition(v1alpha1.ReasonAuthDiffers, fmt.Sprintf("authentication does not match the spec yet (enabled: %t)", a.Enabled)), true
 	case a.EnabledInSpec && !a.PasswordUpToDate:
-		return kube.FalseCondition("PasswordDiffers", "the root password does not match the Secret yet"), true
+		return kube.FalseCondition(v1alpha1.ReasonPasswordDiffers, "the root password does not match the Secret yet"), true
 	case !a.EnabledInSpec:
-		return kube.FalseCondition("AuthDiffers", "authentication is disabled; removing the stored root password"), true
+		return kube.FalseCondition(v1alpha1.ReasonAuthDiffers, "authentication is disabled; removing the stored root password"), true
 	}
-	return kube.TrueCondition("UsersChecked", "authentication is enabled and the root password matches the Secret"), true
+	return kube.TrueCondition(v1alpha1.ReasonAuthEnabled, "authentication is enabled and the root password matches the Secret"), true
 }

@@ -240,7 +240,7 @@ func (o *observedCluster) backupCurrentCondition() (c metav1.Condition, ok bool)
 		current, hasResult, err := schedule.ComputeBackupCurrentCondition(s, o.backups, o.now)
 		switch {
 		case err != nil:
-			return kube.FalseCondition("ScheduleInvalid", fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
+			return kube.FalseCondition(v1alpha1.ReasonScheduleInvalid, fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
 		case hasResult && current.Status != metav1.ConditionTrue:
 			return current, true
 		case hasResult:

@@ -12,10 +12,6 @@ import (
 	"metastore.io/metastore/operator/tuning"
 )
 
-// reasonQuotaLowered is the reason of the ConfigValid condition when the effective backend quota is lower
-// than the spec requests.
-const reasonQuotaLowered = "QuotaLowered"
-
 // computeConditions returns all conditions of the observed cluster. Reconciling and Stalled follow the
 // kstatus convention and are absent unless they are True.
 func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actErr error) []metav1.Condition {
@@ -77,7 +73,7 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	case stalled:
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionReconciling)
 	case actErr != nil:
-		set(v1alpha1.ConditionReconciling, kube.TrueCondition("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
+		set(v1alpha1.ConditionReconciling, kube.TrueCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case d.Operation != "":
 		set(v1alpha1.ConditionReconciling, kube.TrueCondition(d.Reason, d.Message))
 	default:
@@ -91,14 +87,14 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 func (o *observedCluster) readyCondition(d plan.Decision, actErr error, available, members, upToDate metav1.Condition) metav1.Condition {
 	switch {
 	case actErr != nil:
-		return kube.FalseCondition("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr))
+		return kube.FalseCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr))
 	case available.Status == metav1.ConditionUnknown:
 		return available
-	case d.Operation != "" || d.Reason == plan.ReasonDeleting:
+	case d.Operation != "" || d.Reason == v1alpha1.ReasonDeleting:
 		return kube.FalseCondition(d.Reason, d.Message)
 	case len(d.SpecProblems) > 0:
 		return kube.FalseCondition(d.SpecProblems[0].Reason, d.SpecProblems[0].Message)
-	case d.Reason == plan.ReasonHibernated:
+	case d.Reason == v1alpha1.ReasonHibernated:
 		return kube.FalseCondition(d.Reason, d.Message)
 	}
 	for _, v := range []metav1.Condition{available, members, upToDate} {
@@ -109,13 +105,13 @@ func (o *observedCluster) readyCondition(d plan.Decision, actErr error, availabl
 	if o.clientServiceOwnerName != "" {
 		return o.serviceNameConflictCondition()
 	}
-	if d.Reason == plan.ReasonPaused {
+	if d.Reason == v1alpha1.ReasonPaused {
 		return kube.TrueCondition(d.Reason, d.Message)
 	}
 	if conflicts := o.nameConflictMessage(); conflicts != "" {
-		return kube.TrueCondition(plan.ReasonObjectNameConflict, conflicts)
+		return kube.TrueCondition(v1alpha1.ReasonObjectNameConflict, conflicts)
 	}
-	return kube.TrueCondition("AllMembersReady", members.Message)
+	return kube.TrueCondition(v1alpha1.ReasonAllMembersReady, members.Message)
 }
 
 // availableCondition returns the Available condition, which is True if the cluster has quorum. It is Unknown
@@ -123,13 +119,13 @@ func (o *observedCluster) readyCondition(d plan.Decision, actErr error, availabl
 func (o *observedCluster) availableCondition() metav1.Condition {
 	switch {
 	case o.plannerState.MembershipKnown:
-		return kube.TrueCondition("QuorumServes", "a majority of the voters is responding")
+		return kube.TrueCondition(v1alpha1.ReasonQuorumAvailable, "a majority of the voters is responding")
 	case o.plannerState.Spec.Hibernated && len(o.plannerState.PodsByOrdinal) == 0:
-		return kube.FalseCondition(plan.ReasonHibernated, "the cluster is hibernated")
+		return kube.FalseCondition(v1alpha1.ReasonHibernated, "the cluster is hibernated")
 	case !o.plannerState.Bootstrapped, o.plannerState.PreviousClusterObjectName != "":
-		return kube.FalseCondition("NotBootstrapped", "the first member has not started serving yet")
+		return kube.FalseCondition(v1alpha1.ReasonNotBootstrapped, "the first member has not started serving yet")
 	case o.plannerState.DataLost():
-		return kube.FalseCondition(plan.ReasonDataLost, "quorum is permanently lost because too many members have lost their data")
+		return kube.FalseCondition(v1alpha1.ReasonDataLost, "quorum is permanently lost because too many members have lost their data")
 	}
 	ready := 0
 	for _, p := range o.plannerState.PodsByOrdinal {
@@ -138,9 +134,9 @@ func (o *observedCluster) availableCondition() metav1.Condition {
 		}
 	}
 	if ready > 0 && ready > len(o.plannerState.PodsByOrdinal)/2 {
-		return kube.UnknownCondition(plan.ReasonMembersUnreachable, fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
+		return kube.UnknownCondition(v1alpha1.ReasonMembersUnreachable, fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
 	}
-	return kube.FalseCondition(plan.ReasonQuorumLost, fmt.Sprintf("quorum is lost: %d pods are ready", ready))
+	return kube.FalseCondition(v1alpha1.ReasonQuorumLost, fmt.Sprintf("quorum is lost: %d pods are ready", ready))
 }
 
 func (o *observedCluster) allMembersReadyCondition() metav1.Condition {
@@ -153,22 +149,22 @@ func (o *observedCluster) allMembersReadyCondition() metav1.Condition {
 	message := fmt.Sprintf("%d of %d members are ready voters", ready, o.plannerState.Spec.Replicas)
 	switch {
 	case !o.plannerState.MembershipKnown:
-		return kube.UnknownCondition("MembersUnknown", "the membership is unknown")
+		return kube.UnknownCondition(v1alpha1.ReasonMembersUnknown, "the membership is unknown")
 	case ready == o.plannerState.Spec.Replicas && len(o.plannerState.Members) == ready:
-		return kube.TrueCondition("AllMembersReady", message)
+		return kube.TrueCondition(v1alpha1.ReasonAllMembersReady, message)
 	case ready == o.plannerState.Spec.Replicas:
-		return kube.FalseCondition("MoreMembers", fmt.Sprintf("%s, but the cluster has %d members", message, len(o.plannerState.Members)))
+		return kube.FalseCondition(v1alpha1.ReasonMoreMembers, fmt.Sprintf("%s, but the cluster has %d members", message, len(o.plannerState.Members)))
 	}
-	return kube.FalseCondition("MembersMissing", message)
+	return kube.FalseCondition(v1alpha1.ReasonMembersMissing, message)
 }
 
 func (o *observedCluster) upToDateCondition() metav1.Condition {
 	set := o.plannerState.StatefulSet
 	switch {
 	case set == nil:
-		return kube.FalseCondition("NoPods", "the StatefulSet does not exist yet")
+		return kube.FalseCondition(v1alpha1.ReasonNoPods, "the StatefulSet does not exist yet")
 	case set.DiffersFromSpec || !set.GenerationObserved:
-		return kube.FalseCondition("SpecChanged", "the StatefulSet does not reflect the latest spec yet")
+		return kube.FalseCondition(v1alpha1.ReasonSpecChanged, "the StatefulSet does not reflect the latest spec yet")
 	}
 	stale := 0
 	for _, p := range o.plannerState.PodsByOrdinal {
@@ -177,20 +173,20 @@ func (o *observedCluster) upToDateCondition() metav1.Condition {
 		}
 	}
 	if stale > 0 {
-		return kube.FalseCondition("PodsOutdated", fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.plannerState.PodsByOrdinal)))
+		return kube.FalseCondition(v1alpha1.ReasonPodsOutdated, fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.plannerState.PodsByOrdinal)))
 	}
 	if _, difference := o.countMembersWithDesiredTuning(); difference != "" {
-		return kube.FalseCondition("SettingsDiffer", difference+"; delete its pod to restart it with the desired settings")
+		return kube.FalseCondition(v1alpha1.ReasonSettingsDiffer, difference+"; delete its pod to restart it with the desired settings")
 	}
-	return kube.TrueCondition("UpToDate", "all pods have the latest revision")
+	return kube.TrueCondition(v1alpha1.ReasonUpToDate, "all pods have the latest revision")
 }
 
 func (o *observedCluster) configValidCondition() metav1.Condition {
 	if o.specErr != nil {
-		return kube.FalseCondition(plan.ReasonConfigInvalid, o.specErr.Error())
+		return kube.FalseCondition(v1alpha1.ReasonConfigInvalid, o.specErr.Error())
 	}
 	if lowered := tuning.QuotaCapMessage(&o.clusterWithExpandedStorage.Spec); lowered != "" {
-		return kube.TrueCondition(reasonQuotaLowered, lowered)
+		return kube.TrueCondition(v1alpha1.ReasonQuotaLowered, lowered)
 	}
-	return kube.TrueCondition("Valid", "the spec is valid")
+	return kube.TrueCondition(v1alpha1.ReasonConfigValid, "the spec is valid")
 }

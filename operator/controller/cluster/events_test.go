@@ -33,7 +33,7 @@ func TestCertificateThatIsNeverIssuedStalls(t *testing.T) {
 			DesiredModes: v1alpha1.TLSModes{Client: v1alpha1.TLSRequired}, CertificateProblem: "not issued yet", CertIssuanceDeadline: deadline,
 		}}}
 		d := plan.Next(o.plannerState)
-		if _, _, stalled := o.stalledConditionReason(d, nil); d.Reason != plan.ReasonCertificatesMissing || stalled != now.Equal(deadline) {
+		if _, _, stalled := o.stalledConditionReason(d, nil); d.Reason != v1alpha1.ReasonCertificatesMissing || stalled != now.Equal(deadline) {
 			t.Errorf("%s before the deadline: stalled is %v: %+v", deadline.Sub(now), stalled, d)
 		}
 	}

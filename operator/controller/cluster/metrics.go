@@ -135,7 +135,7 @@ func (o *observedCluster) setAvailabilityMetrics() {
 	// spec.hibernated is set.
 	isHibernated := w.Spec.Hibernated && (w.StatefulSet == nil || w.StatefulSet.Replicas == 0)
 	stoppedOnPurpose := isHibernated || w.ActiveRestore != nil || w.Deleting
-	isLost := available.Reason == plan.ReasonQuorumLost || available.Reason == plan.ReasonDataLost
+	isLost := available.Reason == v1alpha1.ReasonQuorumLost || available.Reason == v1alpha1.ReasonDataLost
 	hibernatedGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(boolToGaugeValue(isHibernated))
 	quorumLostGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(boolToGaugeValue(isLost && !stoppedOnPurpose))
 }

@@ -14,10 +14,6 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// reasonNetworkPolicyMissing is the reason of the NetworkPolicyReady condition when the operator cannot
-// create or update the NetworkPolicy.
-const reasonNetworkPolicyMissing = "NetworkPolicyMissing"
-
 // networkPolicyState is the observed state of the NetworkPolicy that protects the members' peer port. The
 // cluster works without the policy, so a problem with it does not block the rest of the reconcile.
 type networkPolicyState struct {
@@ -73,7 +69,7 @@ func (r *Reconciler) reconcileNetworkPolicy(ctx context.Context, o *observedClus
 	}
 	if p.policyToDelete != nil {
 		if err := kube.DeleteIfUIDMatches(ctx, r.Client, p.policyToDelete); err != nil && !kube.IsStaleReadError(err) {
-			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", "DeleteObject", "cannot delete the NetworkPolicy, which the spec "+
+			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, "DeleteObject", "cannot delete the NetworkPolicy, which the spec "+
 				"no longer requests: %v", err)
 		}
 		return
@@ -109,9 +105,9 @@ func (o *observedCluster) networkPolicyReadyCondition() (c metav1.Condition, ok 
 	case o.cluster.Spec.NetworkPolicy == nil:
 		return c, false
 	case o.networkPolicy.problemMessage != "":
-		return kube.FalseCondition(reasonNetworkPolicyMissing, o.networkPolicy.problemMessage), true
+		return kube.FalseCondition(v1alpha1.ReasonNetworkPolicyMissing, o.networkPolicy.problemMessage), true
 	case o.networkPolicy.policyToApply != nil:
-		return kube.FalseCondition("NetworkPolicyDiffers", "the NetworkPolicy is missing or out of date"), true
+		return kube.FalseCondition(v1alpha1.ReasonNetworkPolicyDiffers, "the NetworkPolicy is missing or out of date"), true
 	}
-	return kube.TrueCondition("NetworkPolicyExists", fmt.Sprintf("a NetworkPolicy exists for port %d", resources.PeerPort)), true
+	return kube.TrueCondition(v1alpha1.ReasonNetworkPolicyExists, fmt.Sprintf("a NetworkPolicy exists for port %d", resources.PeerPort)), true
 }

@@ -11,7 +11,6 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
-	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
 
@@ -81,7 +80,7 @@ func IsOwnedByDeletedCluster(object client.Object, c *v1alpha1.MetaStoreCluster)
 // serviceNameConflictCondition returns the Ready condition for the case that another cluster owns the Service
 // name that this cluster's clients connect to.
 func (o *observedCluster) serviceNameConflictCondition() metav1.Condition {
-	return kube.FalseCondition(plan.ReasonObjectNameConflict, fmt.Sprintf(
+	return kube.FalseCondition(v1alpha1.ReasonObjectNameConflict, fmt.Sprintf(
 		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clientServiceOwnerName))
 }
 

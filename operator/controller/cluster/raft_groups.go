@@ -237,7 +237,7 @@ func (r *Reconciler) recordRaftGroupChange(ctx context.Context, o *observedClust
 
 func (r *Reconciler) recordRaftGroupChangeFailure(ctx context.Context, o *observedCluster, d groups.Decision, err error) {
 	ctrl.LoggerFrom(ctx).Info("step failed", "step", string(d.Action), "reason", d.Reason, "error", err.Error())
-	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
+	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
 
 // setRaftGroupsStatus sets the reason and message in status.groups. To avoid needless status updates, it does

@@ -186,7 +186,7 @@ func (r *Reconciler) requeueResult(o *observedCluster, d plan.Decision, actErr e
 		return ctrl.Result{}, actErr
 	case d.Step.Action != plan.NoAction:
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
-	case d.Reason == plan.ReasonDeleting:
+	case d.Reason == v1alpha1.ReasonDeleting:
 		return ctrl.Result{}, nil
 	case d.IsWaiting() && !d.IsWaitOverdue(o.now):
 		return ctrl.Result{RequeueAfter: min(r.RequeueIntervals.WaitingPollInterval, max(r.RequeueIntervals.DelayAfterChange, d.WaitDeadline.Sub(o.now)))}, nil

@@ -81,7 +81,7 @@ func (o *observedCluster) activeQuorumRecovery() (ordinal int, r *v1alpha1.Recov
 // lostQuorumStatus returns status.lostQuorum, which is nil unless a cluster that should be serving has no
 // quorum.
 func (o *observedCluster) lostQuorumStatus() *v1alpha1.LostQuorumStatus {
-	if reason := o.availableCondition().Reason; reason != plan.ReasonQuorumLost && reason != plan.ReasonDataLost {
+	if reason := o.availableCondition().Reason; reason != v1alpha1.ReasonQuorumLost && reason != v1alpha1.ReasonDataLost {
 		return nil
 	}
 	r := o.plannerState.AssessQuorumLoss()

@@ -50,12 +50,12 @@ func (r *Reconciler) emitWarningEvents(o *observedCluster, updated *v1alpha1.Met
 	}
 	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionConfigValid)
 	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionConfigValid)
-	if current.Reason == reasonQuotaLowered && (previous == nil || previous.Reason != current.Reason) {
+	if current.Reason == v1alpha1.ReasonQuotaLowered && (previous == nil || previous.Reason != current.Reason) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Derive", "%s", current.Message)
 	}
 	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
 	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
-	if current != nil && current.Reason == reasonNetworkPolicyMissing && (previous == nil || previous.Reason != current.Reason) {
+	if current != nil && current.Reason == v1alpha1.ReasonNetworkPolicyMissing && (previous == nil || previous.Reason != current.Reason) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "ApplyObject", "%s", current.Message)
 	}
 }
@@ -227,7 +227,7 @@ func (o *observedCluster) stalledConditionReason(d plan.Decision, actErr error) 
 	d.SpecProblems = slices.DeleteFunc(slices.Clone(d.SpecProblems), func(b plan.SpecProblem) bool { return o.now.Before(b.GracePeriodEnd) })
 	switch {
 	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
-		return "ActionRefused", fmt.Sprintf("%s; the API server rejected this step: %s", d.Message, status.Status().Message), true
+		return v1alpha1.ReasonActionRefused, fmt.Sprintf("%s; the API server rejected this step: %s", d.Message, status.Status().Message), true
 	case len(d.SpecProblems) > 0 && d.SpecProblems[0].IsLikelyRootCause:
 		return d.SpecProblems[0].Reason, d.SpecProblems[0].Message, true
 	case d.IsWaitOverdue(o.now):

@@ -145,13 +145,13 @@ func (o *observedCluster) storageHealthyCondition() metav1.Condition {
 	}
 	for _, ordinal := range sortedOrdinals(o.plannerState.PodsByOrdinal) {
 		if p := o.plannerState.PodsByOrdinal[ordinal]; p.ExitCode == plan.ExitCodeVolumeFull && !p.Ready {
-			reason = plan.ReasonVolumeFull
+			reason = v1alpha1.ReasonVolumeFull
 			problems = append(problems, fmt.Sprintf("the volume of member %d is full", ordinal))
 		}
 	}
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
 		if problem := o.volumeExpansionProblem(o.pvcsByOrdinal[ordinal], o.plannerState.PodsByOrdinal[ordinal]); problem != "" {
-			reason = "VolumeResizeFailed"
+			reason = v1alpha1.ReasonVolumeResizeFailed
 			problems = append(problems, fmt.Sprintf("the volume of member %d cannot be expanded: %s", ordinal, problem))
 		}
 	}
@@ -159,15 +159,15 @@ func (o *observedCluster) storageHealthyCondition() metav1.Condition {
 	case len(problems) > 0:
 		return kube.FalseCondition(reason, strings.Join(problems, "; "))
 	case !o.plannerState.MembershipKnown:
-		return kube.UnknownCondition("MembersUnknown", "the alarm status is unknown")
+		return kube.UnknownCondition(v1alpha1.ReasonMembersUnknown, "the alarm status is unknown")
 	}
 	for _, ordinal := range sortedOrdinals(o.plannerState.PodsByOrdinal) {
 		switch o.plannerState.PodsByOrdinal[ordinal].PendingRestartReason {
 		case plan.RestartForFileSystemResize:
-			return kube.TrueCondition("VolumeGrowsAtRestart", fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
+			return kube.TrueCondition(v1alpha1.ReasonFileSystemResizePending, fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
 		case plan.RestartForOfflineExpansion:
-			return kube.TrueCondition("VolumeGrowsUnused", fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
+			return kube.TrueCondition(v1alpha1.ReasonOfflineExpansionPending, fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
 		}
 	}
-	return kube.TrueCondition("NoAlarms", "no alarm is active and no volume is full")
+	return kube.TrueCondition(v1alpha1.ReasonNoAlarms, "no alarm is active and no volume is full")
 }

@@ -16,14 +16,6 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// These are the reasons of the UpgradeFinished condition.
-const (
-	reasonUpgradeFinished     = "Finished"
-	reasonRollbackPossible    = "RollbackPossible"
-	reasonMixedVersions       = "MixedVersions"
-	reasonFeatureLevelUnknown = "FeatureLevelUnknown"
-)
-
 // upgradeState holds the cluster's feature level and the UpgradeFinished condition, as observed by one
 // reconcile. The feature level controls which features of newer server versions are enabled. Fields with the
 // zero value are not written to the status.
@@ -37,7 +29,7 @@ type upgradeState struct {
 // the cluster fully matches its spec; this way, a rollback that was just requested takes precedence.
 func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d plan.Decision) upgradeState {
 	if versions := slices.Compact(o.sortedMemberVersions()); len(versions) > 1 {
-		return upgradeState{upgradeFinishedCondition: kube.FalseCondition(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
+		return upgradeState{upgradeFinishedCondition: kube.FalseCondition(v1alpha1.ReasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
 	}
 	if d.Step.Action != plan.NoAction || o.allMembersReadyCondition().Status != metav1.ConditionTrue {
 		return upgradeState{}
@@ -50,7 +42,7 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d pl
 		// about to run another version.
 		return upgradeState{featureLevel: levels.ClusterLevel}
 	case err != nil:
-		return upgradeState{upgradeFinishedCondition: kube.UnknownCondition(reasonFeatureLevelUnknown, err.Error())}
+		return upgradeState{upgradeFinishedCondition: kube.UnknownCondition(v1alpha1.ReasonFeatureLevelUnknown, err.Error())}
 	case levels.ClusterLevel >= levels.MaxSupportedLevel:
 		return upgradeFinishedState(levels.ClusterLevel)
 	}
@@ -66,7 +58,7 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d pl
 	// Report Unknown, because the RPC may have taken effect despite the error; the next reconcile reads the
 	// feature level again.
 	if err != nil {
-		return upgradeState{levels.ClusterLevel, kube.UnknownCondition("ActionFailed", err.Error())}
+		return upgradeState{levels.ClusterLevel, kube.UnknownCondition(v1alpha1.ReasonActionFailed, err.Error())}
 	}
 	ctrl.LoggerFrom(ctx).Info("upgrade finished", "version", version, "featureLevel", level)
 	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeNormal, v1alpha1.ConditionUpgradeFinished, "FinishUpgrade",
@@ -79,12 +71,12 @@ func specApprovesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
 }
 
 func unfinishedUpgradeState(l member.FeatureLevels, advice string) upgradeState {
-	return upgradeState{l.ClusterLevel, kube.FalseCondition(reasonRollbackPossible,
+	return upgradeState{l.ClusterLevel, kube.FalseCondition(v1alpha1.ReasonRollbackPossible,
 		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.ClusterLevel, l.MaxSupportedLevel, advice))}
 }
 
 func upgradeFinishedState(level uint32) upgradeState {
-	return upgradeState{level, kube.TrueCondition(reasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
+	return upgradeState{level, kube.TrueCondition(v1alpha1.ReasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
 }
 
 // setUpgradeStatus adds the feature level and the condition UpgradeFinished to a status.

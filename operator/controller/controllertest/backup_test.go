@@ -19,7 +19,6 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/plan/backup"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("A backup", func() {
@@ -85,7 +84,7 @@ var _ = Describe("A backup", func() {
 		Eventually(func(g Gomega) {
 			ready := meta.FindStatusCondition(f.getBackup("a").Status.Conditions, v1alpha1.ConditionReady)
 			g.Expect(ready).NotTo(BeNil())
-			g.Expect(ready.Reason).To(Equal(plan.ReasonPodCreateRejected))
+			g.Expect(ready.Reason).To(Equal(v1alpha1.ReasonPodCreateRejected))
 			g.Expect(ready.Message).To(ContainSubstring("exceeded quota: limit"))
 		}).WithTimeout(waitTimeout).Should(Succeed())
 	})

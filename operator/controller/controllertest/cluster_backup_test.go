@@ -16,7 +16,6 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/plan/backup"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // bucketBackupSettings returns the settings of a backup to a bucket.
@@ -55,7 +54,7 @@ var _ = Describe("A cluster with a final backup", func() {
 		Expect(f.pvcs()["data-x-0"].OwnerReferences).To(BeEmpty())
 		f.store.setHooks(failDestinationFull, nil)
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		f.awaitStalled(plan.ReasonFinalBackupFailed, "deletion is blocked because the final backup x-final-")
+		f.awaitStalled(v1alpha1.ReasonFinalBackupFailed, "deletion is blocked because the final backup x-final-")
 		Expect(f.pods()).To(HaveKey("x-0"))
 		By("retrying the backup")
 		f.store.setHooks(neverFail, nil)
@@ -76,7 +75,7 @@ var _ = Describe("A cluster with a final backup", func() {
 			c.Spec.DeletionBackup.Destination = pvcDestination("backups", true)
 		})
 		pvc := f.deletePVCDuringBackup(func() { Expect(kube.Delete(ctx, f.cluster())).To(Succeed()) })
-		f.awaitStalled(plan.ReasonFinalBackupFailed, "deletion is blocked because the final backup x-final-")
+		f.awaitStalled(v1alpha1.ReasonFinalBackupFailed, "deletion is blocked because the final backup x-final-")
 		Expect(f.condition(v1alpha1.ConditionReady)).To(ContainSubstring("PVC backups was deleted, and the backup with it"))
 		Expect(f.pvcs()["data-x-0"].DeletionTimestamp).To(BeNil())
 		By("retrying after the PVC is gone, because no backup starts on a terminating PVC")
@@ -100,7 +99,7 @@ var _ = Describe("A cluster with a final backup", func() {
 		f := newClusterWithBackups(ctx, withFinalBackup)
 		Eventually(func() []string { return f.pvcs()["data-x-0"].Finalizers }).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerBackup))
 		Expect(kube.Delete(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.namespace}})).To(Succeed())
-		f.awaitStalled(plan.ReasonNamespaceDeleted, "cannot take the final backup because the namespace is being deleted")
+		f.awaitStalled(v1alpha1.ReasonNamespaceDeleted, "cannot take the final backup because the namespace is being deleted")
 		Eventually(f.pods).WithTimeout(waitTimeout).Should(BeEmpty())
 		Expect(f.pvcs()).To(HaveKey("data-x-0"))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete })
@@ -112,7 +111,7 @@ var _ = Describe("A cluster with a final backup", func() {
 		f := newClusterWithBackups(ctx, withFinalBackup)
 		f.store.setHooks(failDestinationFull, nil)
 		Expect(kube.Delete(ctx, f.cluster(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
-		f.awaitStalled(plan.ReasonFinalBackupFailed, "deletion is blocked because no member is running to take the final backup from")
+		f.awaitStalled(v1alpha1.ReasonFinalBackupFailed, "deletion is blocked because no member is running to take the final backup from")
 		Expect(f.pvcs()["data-x-0"].DeletionTimestamp).To(BeNil())
 	})
 })
@@ -149,7 +148,7 @@ var _ = Describe("A cluster with a pre-update backup", func() {
 		By("failing")
 		f.store.setHooks(failDestinationFull, nil)
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:2" })
-		f.awaitStalled(plan.ReasonPreUpdateBackupFailed, "the image update is blocked because backup x-pre-update-")
+		f.awaitStalled(v1alpha1.ReasonPreUpdateBackupFailed, "the image update is blocked because backup x-pre-update-")
 		Expect(image()).To(Equal(old))
 		By("running the backup again")
 		f.store.setHooks(neverFail, func(verb string) bool { return verb == "take" })
@@ -179,9 +178,9 @@ var _ = Describe("A cluster whose image changes during hibernation", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Hibernated, c.Spec.Image, c.Spec.Storage.Size = true, "registry.test/metastore:2", resource.MustParse(size)
 		})
-		f.awaitReason(plan.ReasonHibernated)
+		f.awaitReason(v1alpha1.ReasonHibernated)
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
-		f.awaitStalled(plan.ReasonPreUpdateBackupFailed, "the image update is blocked because backup x-pre-update-")
+		f.awaitStalled(v1alpha1.ReasonPreUpdateBackupFailed, "the image update is blocked because backup x-pre-update-")
 		Expect(image()).To(Equal(old))
 		f.store.setHooks(neverFail, nil)
 		Expect(kube.Delete(ctx, &f.listBackups()[0])).To(Succeed())

@@ -27,7 +27,6 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // recordDir is where the kstatus spec saves its objects as test data for other tests:
@@ -144,7 +143,7 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 		f.kubelet.hold(&pod, false)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
-		f.awaitStalled(plan.ReasonPodCannotStart, "pod x-0 cannot pull its image")
+		f.awaitStalled(v1alpha1.ReasonPodCannotStart, "pod x-0 cannot pull its image")
 		Expect(f.kstatus("stalled")).To(Equal(status.FailedStatus))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:1" })
 		f.awaitReady()
@@ -154,7 +153,7 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused, c.Spec.Hibernated = false, true })
 		Eventually(func() string {
 			return meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady).Reason
-		}).WithTimeout(waitTimeout).Should(Equal(plan.ReasonHibernated))
+		}).WithTimeout(waitTimeout).Should(Equal(v1alpha1.ReasonHibernated))
 		Expect(f.kstatus("hibernated")).To(Equal(status.InProgressStatus))
 	})
 })

@@ -9,7 +9,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("The only copy of the data", func() {
@@ -30,7 +29,7 @@ var _ = Describe("The only copy of the data", func() {
 		f.awaitReady()
 		pvc, pods := f.pvcs()["data-x-0"], podUIDs(f)
 		Expect(kube.Delete(ctx, &pvc)).To(Succeed())
-		f.awaitStalled(plan.ReasonDataAtRisk, "the PVC of member 0 was deleted")
+		f.awaitStalled(v1alpha1.ReasonDataAtRisk, "the PVC of member 0 was deleted")
 		Expect(meta.IsStatusConditionTrue(f.cluster().Status.Conditions, v1alpha1.ConditionReady)).To(BeFalse())
 		budget := &policyv1.PodDisruptionBudget{}
 		Eventually(func(g Gomega) {

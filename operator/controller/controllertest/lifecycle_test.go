@@ -25,7 +25,6 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/member"
-	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
 
@@ -45,7 +44,7 @@ var _ = Describe("A cluster", func() {
 		})
 		stop := f.startOperator()
 		f.create(3)
-		f.awaitReason(plan.ReasonChangePostponed)
+		f.awaitReason(v1alpha1.ReasonChangePostponed)
 		f.fake.SetErrorHook(nil)
 		f.awaitReady()
 		Expect(f.fake.ChangeLog()).To(Equal([]string{"add x-1", "promote x-1", "add x-2", "promote x-2"}))

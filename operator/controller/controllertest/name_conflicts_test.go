@@ -11,7 +11,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("An unmanaged object with the name of a cluster", func() {
@@ -27,7 +26,7 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True " + plan.ReasonObjectNameConflict))
+		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True " + v1alpha1.ReasonObjectNameConflict))
 		now := &corev1.Service{}
 		Expect(kube.Get(ctx, f.key(), now)).To(Succeed())
 		Expect(now.ResourceVersion).To(Equal(service.ResourceVersion))
@@ -70,7 +69,7 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		Expect(kube.Create(ctx, set)).To(Succeed())
 		f.startOperator()
 		f.create(1)
-		f.awaitStalled(plan.ReasonObjectNameConflict, "StatefulSet/x already exists and is not managed by the operator")
+		f.awaitStalled(v1alpha1.ReasonObjectNameConflict, "StatefulSet/x already exists and is not managed by the operator")
 		Expect(f.statefulSet().Generation).To(Equal(set.Generation))
 		Expect(f.statefulSet().OwnerReferences).To(BeEmpty())
 	})

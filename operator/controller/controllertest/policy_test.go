@@ -20,7 +20,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("A cluster's policy", func() {
@@ -35,7 +34,7 @@ var _ = Describe("A cluster's policy", func() {
 		f.create(1)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused, c.Spec.Replicas = true, 3 })
-		f.awaitReason(plan.ReasonPaused, "MembersMissing")
+		f.awaitReason(v1alpha1.ReasonPaused, "MembersMissing")
 		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReconciling)).To(BeNil())
 		before := len(f.fake.ChangeLog())
 		Consistently(f.fake.ChangeLog).WithTimeout(time.Second).Should(HaveLen(before))
@@ -83,7 +82,7 @@ var _ = Describe("A cluster's policy", func() {
 		f.create(1, withVolumeDeletion)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = true })
-		f.awaitReason(plan.ReasonPaused)
+		f.awaitReason(v1alpha1.ReasonPaused)
 		stop()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionRetain })
 		Expect(kube.Delete(ctx, f.cluster(), client.PropagationPolicy(how))).To(Succeed())

@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("A ResourceQuota", func() {
@@ -18,9 +17,9 @@ var _ = Describe("A ResourceQuota", func() {
 		quota := f.createQuota(name, hardLimit, "0")
 		f.startOperator()
 		f.create(3)
-		f.awaitStalled(plan.ReasonPodCreateRejected, "pod x-1 could not be created: "+refused)
+		f.awaitStalled(v1alpha1.ReasonPodCreateRejected, "pod x-1 could not be created: "+refused)
 		ready := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady)
-		Expect(ready.Reason).To(Equal(plan.ReasonPodCreateRejected), "what kubectl get shows")
+		Expect(ready.Reason).To(Equal(v1alpha1.ReasonPodCreateRejected), "what kubectl get shows")
 		Expect(ready.Message).To(HaveSuffix("; raise that ResourceQuota, or delete workloads that consume it"))
 		Expect(kube.Delete(ctx, quota)).To(Succeed())
 		f.awaitReady()

@@ -127,7 +127,7 @@ var _ = Describe("A restore", func() {
 				return c.Reason
 			}
 			return ""
-		}).WithTimeout(waitTimeout).Should(Equal(plan.ReasonAwaitingRestore))
+		}).WithTimeout(waitTimeout).Should(Equal(v1alpha1.ReasonAwaitingRestore))
 		Expect(f.pvcs()).To(BeEmpty())
 		f.createRestore(v1alpha1.RestoreNewCluster)
 		f.awaitReady()

@@ -16,7 +16,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // createPVCs creates PVCs as a user would, and returns their UIDs.
@@ -51,7 +50,7 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 		ids, before := f.memberIDs(), len(f.fake.ChangeLog())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
-		f.awaitReason(plan.ReasonHibernated)
+		f.awaitReason(v1alpha1.ReasonHibernated)
 		Expect(f.pods()).To(BeEmpty())
 		Expect(f.pvcs()).To(HaveLen(3))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
@@ -75,7 +74,7 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 		f.create(3)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
-		f.awaitReason(plan.ReasonHibernated)
+		f.awaitReason(v1alpha1.ReasonHibernated)
 		Eventually(f.pods).WithTimeout(waitTimeout).Should(BeEmpty())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated, c.Spec.Replicas = false, 1 })
 		f.awaitReady()
@@ -89,7 +88,7 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 		f.create(1)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
-		f.awaitReason(plan.ReasonHibernated)
+		f.awaitReason(v1alpha1.ReasonHibernated)
 		stop()
 		var fetched []string
 		live := interceptor.NewClient(kube, interceptor.Funcs{
@@ -130,7 +129,7 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 		created := f.createPVCs(chart, "data-x-0")
 		f.startOperator()
 		f.create(1, bootstrapFrom("never"), func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete })
-		f.awaitReason(plan.ReasonAwaitingRestore)
+		f.awaitReason(v1alpha1.ReasonAwaitingRestore)
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
 		Consistently(func() types.UID { return f.pvcs()["data-x-0"].UID }).WithTimeout(2 * time.Second).Should(Equal(created["data-x-0"]))

@@ -89,7 +89,7 @@ type inputResolver struct {
 func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 	keyspace := f.Spec.KeyspaceRef
 	if f.Cluster == nil && keyspace == nil {
-		f.recordCannotStartReason(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonSourceClusterMissing, "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.SpecFieldPath)
 	}
 	if err := f.resolveDestinationPVC(ctx); err != nil {
 		return err
@@ -105,7 +105,7 @@ func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 		if c != nil {
 			why = c.Message
 		}
-		f.recordCannotStartReason(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
+		f.recordCannotStartReason(false, v1alpha1.ReasonSourceClusterNotAvailable, "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
 		return nil
 	}
 	return f.resolveMemberEndpoints(ctx)
@@ -129,15 +129,15 @@ func (f *inputResolver) resolveDestinationPVC(ctx context.Context) (err error) {
 	case err != nil:
 		return err
 	case pvc != nil && pvc.DeletionTimestamp != nil:
-		f.recordCannotStartReason(true, "ClaimDeleting", "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonPVCDeleting, "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil && pvc.Status.Phase == corev1.ClaimLost:
-		f.recordCannotStartReason(true, "ClaimLost", "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonPVCLost, "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil:
 	case d.Create != nil && f.Owner.GetDeletionTimestamp() == nil:
 		f.PVCNeedsCreation = true
 	default:
 		f.PVCDeleted = true
-		f.recordCannotStartReason(true, "ClaimMissing", "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
+		f.recordCannotStartReason(true, v1alpha1.ReasonPVCMissing, "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
 			"%s.destination.pvc, or set that field's create option", d.ClaimName, f.SpecFieldPath)
 	}
 	return nil
@@ -180,7 +180,7 @@ func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 			return err
 		}
 		if s == nil {
-			f.recordCannotStartReason(true, "SecretMissing", "%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
+			f.recordCannotStartReason(true, v1alpha1.ReasonSecretMissing, "%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
 			continue
 		}
 		f.hashSecretVersion(s)
@@ -189,7 +189,7 @@ func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 				f.AgeRecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
 			}
 			if len(s.Data[key]) == 0 {
-				f.recordCannotStartReason(true, "SecretInvalid", "Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
+				f.recordCannotStartReason(true, v1alpha1.ReasonSecretInvalid, "Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
 			}
 		}
 	}

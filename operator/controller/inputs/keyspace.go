@@ -22,12 +22,12 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 		return err
 	}
 	if k == nil {
-		f.recordCannotStartReason(true, "KeyspaceMissing", "MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonSourceKeyspaceMissing, "MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.SpecFieldPath)
 		return nil
 	}
 	f.Keyspace = k
 	if why := keyspaceUnreadableReason(k); why != "" {
-		f.recordCannotStartReason(false, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: %s", name, why)
+		f.recordCannotStartReason(false, v1alpha1.ReasonSourceKeyspaceNotReady, "Keyspace %s cannot be backed up now: %s", name, why)
 		return nil
 	}
 	s, err := f.getSecret(ctx, k.Status.SecretName)
@@ -38,11 +38,11 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 	// or invalid Secret.
 	deleting := k.DeletionTimestamp != nil
 	if s != nil && !kube.IsKeyspaceSecret(s, k) {
-		f.recordCannotStartReason(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
+		f.recordCannotStartReason(deleting, v1alpha1.ReasonSourceKeyspaceNotReady, "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
 		return nil
 	}
 	if s == nil || len(s.Data[resources.KeyspaceSecretEndpointKey]) == 0 {
-		f.recordCannotStartReason(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
+		f.recordCannotStartReason(deleting, v1alpha1.ReasonSourceKeyspaceNotReady, "Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
 		return nil
 	}
 	f.MemberConnection = resources.MemberConnection{Endpoints: []string{string(s.Data[resources.KeyspaceSecretEndpointKey])}}
@@ -55,7 +55,7 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 
 // notReadyReasonsAllowingBackup are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow a
 // backup: the keyspace is over its quota, or is waiting to be backed up before its deletion.
-var notReadyReasonsAllowingBackup = []string{"Full", "LastBackup", "LastBackupFailed"}
+var notReadyReasonsAllowingBackup = []string{v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceAwaitingFinalBackup, v1alpha1.ReasonKeyspaceFinalBackupFailed}
 
 // keyspaceUnreadableReason returns why clients cannot read a keyspace, or "" if they can.
 func keyspaceUnreadableReason(k *v1alpha1.MetaStoreKeyspace) string {

@@ -37,7 +37,7 @@ func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 		members = archiverEndpointOrdinals(c)
 	}
 	if len(members) == 0 {
-		f.recordCannotStartReason(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
+		f.recordCannotStartReason(false, v1alpha1.ReasonSourceClusterNotAvailable, "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
 		return nil
 	}
 	slices.Sort(members)
@@ -83,7 +83,7 @@ func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) err
 			return err
 		}
 		if m.CASecretName = name; ca == nil || len(ca.Data[resources.RoleClient.CACertDataKey()]) == 0 {
-			f.recordCannotStartReason(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
+			f.recordCannotStartReason(false, v1alpha1.ReasonSourceCertificatesMissing, "Secret %s does not contain the client CA yet", name)
 		} else {
 			f.addToSecretsHash(ca.Data[resources.RoleClient.CACertDataKey()])
 		}
@@ -101,7 +101,7 @@ func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) err
 			return err
 		}
 		if password == nil || len(password.Data[corev1.BasicAuthPasswordKey]) == 0 {
-			f.recordCannotStartReason(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
+			f.recordCannotStartReason(false, v1alpha1.ReasonSourceCredentialsMissing, "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
 		} else {
 			f.hashSecretVersion(password)
 		}

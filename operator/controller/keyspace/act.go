@@ -30,7 +30,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedKeyspa
 	}
 	if err := r.executeAction(ctx, o, d.Action); err != nil {
 		if !kube.IsStaleReadError(err) {
-			r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s; this step failed: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}

@@ -71,8 +71,8 @@ func (o *observedKeyspace) recordClusterUnreachable(reason, format string, args 
 func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) error {
 	key := cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	if r.WatchNamespace != "" && key.Namespace != r.WatchNamespace {
-		o.recordCannotServeReason(true, "ClusterNotWatched", "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.WatchNamespace, key)
-		o.recordClusterUnreachable("ClusterNotWatched", "The operator does not manage MetaStoreCluster %s", key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceClusterNotWatched, "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.WatchNamespace, key)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterNotWatched, "The operator does not manage MetaStoreCluster %s", key)
 		return nil
 	}
 	// Fall back to the API server, because the cache may not have a new cluster yet.
@@ -89,8 +89,8 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	}
 	if o.cluster == nil {
 		o.plannerState.ClusterGone = true
-		o.recordCannotServeReason(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
-		o.recordClusterUnreachable("ClusterMissing", "MetaStoreCluster %s does not exist", key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceClusterMissing, "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterMissing, "MetaStoreCluster %s does not exist", key)
 		return nil
 	}
 	c := o.cluster
@@ -100,15 +100,15 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	// A terminating cluster keeps serving a keyspace that must be backed up before deletion, because the
 	// cluster's finalizer waits for that backup.
 	case o.plannerState.ClusterDeleting && !(o.plannerState.Deleting && wantsFinalBackup(o.keyspaceObject)):
-		o.recordClusterUnreachable("ClusterDeleting", "MetaStoreCluster %s is being deleted", key)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterDeleting, "MetaStoreCluster %s is being deleted", key)
 	// Do not write to a cluster during its restore: the writes could be lost, or could prevent the restore
 	// from being rolled back.
 	case isClusterRestoring(c):
-		o.recordClusterUnreachable("ClusterRestoring", "MetaStoreCluster %s is being restored", key)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterRestoring, "MetaStoreCluster %s is being restored", key)
 	case available == nil:
-		o.recordClusterUnreachable("ClusterUnavailable", "MetaStoreCluster %s has not reported a status yet", key)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterUnavailable, "MetaStoreCluster %s has not reported a status yet", key)
 	case available.Status != metav1.ConditionTrue:
-		o.recordClusterUnreachable("ClusterUnavailable", "MetaStoreCluster %s is not available: %s", key, available.Message)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterUnavailable, "MetaStoreCluster %s is not available: %s", key, available.Message)
 	}
 	return nil
 }
@@ -126,14 +126,14 @@ func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observed
 		return nil
 	}
 	if c.Spec.Keyspaces == nil {
-		o.recordCannotServeReason(true, "KeyspacesDisabled", "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspacesDisabled, "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
 		return nil
 	}
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: o.keyspaceObject.Namespace}}
 	if resources.SelectsNamespacesByLabel(c) {
 		err := r.APIReader.Get(ctx, client.ObjectKey{Name: o.keyspaceObject.Namespace}, namespace)
 		if apierrors.IsForbidden(err) {
-			o.recordCannotServeReason(true, "NamespaceUnreadable", "The operator is not permitted to read the labels of namespace %s, which "+
+			o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceNamespaceUnreadable, "The operator is not permitted to read the labels of namespace %s, which "+
 				"MetaStoreCluster %s uses to select allowed namespaces: %v", o.keyspaceObject.Namespace, key, err)
 			return nil
 		}
@@ -142,7 +142,7 @@ func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observed
 		}
 	}
 	if !resources.AllowsNamespace(c, namespace) {
-		o.recordCannotServeReason(true, "NamespaceNotAllowed", "MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces", key, namespace.Name)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceNamespaceNotAllowed, "MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces", key, namespace.Name)
 		return nil
 	}
 	o.plannerState.DNSNotReadyReason = o.checkDNSRouting()
@@ -157,7 +157,7 @@ func (o *observedKeyspace) checkDNSRouting() *keyspace.WaitReason {
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	switch {
 	case ready == nil || !o.plannerState.PreviouslyCreated && ready.ObservedGeneration != c.Generation:
-		return &keyspace.WaitReason{Reason: "ClusterNotReady", Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
+		return &keyspace.WaitReason{Reason: v1alpha1.ReasonKeyspaceClusterNotReady, Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
 			"be configured with the keyspace domains", key)}
 	case ready.Status == metav1.ConditionTrue, o.plannerState.PreviouslyCreated && o.now.Before(ready.LastTransitionTime.Add(time.Minute)):
 		return nil
@@ -178,10 +178,10 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", key, err)
 	}
 	if o.membersLackCertificates() {
-		o.recordCannotServeReason(false, "MembersChanging", "Waiting for all members of MetaStoreCluster %s to have certificates", key)
+		o.recordCannotServeReason(false, v1alpha1.ReasonKeyspaceMembersChanging, "Waiting for all members of MetaStoreCluster %s to have certificates", key)
 	}
 	if err := o.clusterConn.unreachableErr; err != nil {
-		o.recordClusterUnreachable("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceMembersUnreachable, "The members of MetaStoreCluster %s are unreachable: %v", key, err)
 		return nil
 	}
 	present, err := o.clusterConn.keyspaceClient.GetKeyspace(ctx, o.clusterConn.Endpoints, o.plannerState.Name)
@@ -193,10 +193,10 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 	case errors.Is(err, member.ErrKeyspaceNotFound):
 	case errors.Is(err, member.ErrKeyspacesUnsupported):
 		o.plannerState.ClusterGone = true
-		o.recordCannotServeReason(true, "VersionTooOld", "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceVersionTooOld, "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
 	default:
 		r.markClusterUnreachable(o.cluster, o.clusterConn, err)
-		o.recordClusterUnreachable("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceMembersUnreachable, "The members of MetaStoreCluster %s are unreachable: %v", key, err)
 	}
 	return nil
 }
@@ -239,7 +239,7 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (er
 	}
 	w.SecretNeedsWrite = o.credentialsSecret == nil || !metav1.IsControlledBy(o.credentialsSecret, o.keyspaceObject) || !o.desiredCredentials.MatchSecretData(data)
 	if w.SecretNeedsWrite && r.secretWriteLimiter.limitReached(o.keyspaceObject.UID, o.now) {
-		o.recordCannotServeReason(true, "SecretContested", "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSecretContested, "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
 	}
 	if o.requiresClientCert() {
 		w.DesiredSettings.ClientCA, w.CABundleTooLarge = o.desiredCredentials.ClientCABundle(trusted)

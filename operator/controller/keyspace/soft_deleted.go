@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
 )
 
@@ -24,12 +25,12 @@ func (r *Reconciler) observeSoftDeletedKeyspace(ctx context.Context, o *observed
 		return nil
 	}
 	if w.PreviouslyCreated {
-		o.recordCannotServeReason(true, "KeyspaceDeleted", recoverable+"delete this object and create it again", w.Name)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSoftDeleted, recoverable+"delete this object and create it again", w.Name)
 		return nil
 	}
 	s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, w.SecretName, &corev1.Secret{})
 	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && o.isSecretOfDeletedKeyspace(s) {
-		o.recordCannotServeReason(true, "KeyspaceDeleted", recoverable+"delete Secret %[2]s", w.Name, s.Name)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSoftDeleted, recoverable+"delete Secret %[2]s", w.Name, s.Name)
 	}
 	return err
 }

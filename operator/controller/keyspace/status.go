@@ -132,7 +132,7 @@ func (o *observedKeyspace) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d 
 	}
 	reason, message, stalled := d.Reason, d.Message, d.Stalled
 	if actErr != nil {
-		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
+		reason, message = v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 		stalled = apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	}
 	if c, known := o.isolatedCondition(); known {
@@ -165,21 +165,21 @@ func (o *observedKeyspace) isolatedCondition() (c metav1.Condition, known bool) 
 	defaultOpen := !certificates && (status.Auth == nil || !status.Auth.Enabled)
 	switch {
 	case o.clusterConn.ClientTLSMode == v1alpha1.TLSDisabled:
-		return kube.FalseCondition("NoTLS", fmt.Sprintf("Anyone who can reach the members can use the keyspace, because MetaStoreCluster %s "+
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceNoTLS, fmt.Sprintf("Anyone who can reach the members can use the keyspace, because MetaStoreCluster %s "+
 			"has no client TLS; its owner can set spec.tls.client", clusterKey)), true
 	case len(o.plannerState.ObservedKeyspace.Settings.ClientCA) == 0:
-		return kube.FalseCondition("OpenDuringChange", fmt.Sprintf("Anyone who can reach the members can use the keyspace until "+
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceOpenDuringChange, fmt.Sprintf("Anyone who can reach the members can use the keyspace until "+
 			"spec.tls.client.mode of MetaStoreCluster %s is Required", clusterKey)), true
 	case defaultOpen && (status.TLS == nil || !status.TLS.Administrators):
-		return kube.FalseCondition("AdministrationOpen", fmt.Sprintf("Anyone who can reach the members can administer all keyspaces of "+
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceAdministrationOpen, fmt.Sprintf("Anyone who can reach the members can administer all keyspaces of "+
 			"MetaStoreCluster %s; its owner can set spec.auth", clusterKey)), true
 	case defaultOpen:
-		return kube.FalseCondition("DefaultOpen", fmt.Sprintf("Anyone who can reach the members of MetaStoreCluster %s can remove them or "+
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceDefaultOpen, fmt.Sprintf("Anyone who can reach the members of MetaStoreCluster %s can remove them or "+
 			"exhaust their quota through the default keyspace; its owner can set spec.auth, or set spec.tls.client.mode and "+
 			"clientCertificates to Required", clusterKey)), true
 	case (status.TLS == nil || status.TLS.Modes.Peer != v1alpha1.TLSRequired) && !meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionNetworkPolicyReady):
-		return kube.FalseCondition("PeersOpen", fmt.Sprintf("Anyone who can reach port %d can impersonate a member of MetaStoreCluster %s; "+
+		return kube.FalseCondition(v1alpha1.ReasonKeyspacePeersOpen, fmt.Sprintf("Anyone who can reach port %d can impersonate a member of MetaStoreCluster %s; "+
 			"its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, clusterKey)), true
 	}
-	return kube.TrueCondition("ClientCertificates", fmt.Sprintf("Only clients with a certificate from Secret %s can connect", o.plannerState.SecretName)), true
+	return kube.TrueCondition(v1alpha1.ReasonKeyspaceClientCertificates, fmt.Sprintf("Only clients with a certificate from Secret %s can connect", o.plannerState.SecretName)), true
 }

@@ -57,13 +57,13 @@ func ObserveJobState(ctx context.Context, pods, live client.Reader, j *batchv1.J
 	if newest != nil && newest != ended {
 		f.PodProblemReason, f.PodProblem = ExplainPodNotRunning(newest)
 	}
-	if f.PodProblemReason == reasonUnschedulable {
+	if f.PodProblemReason == v1alpha1.ReasonBackupPodUnschedulable {
 		pvc, err := pvcWithoutStorageClass(ctx, live, newest)
 		if err != nil {
 			return nil, err
 		}
 		if pvc != "" {
-			f.PodProblemReason = "StorageClassMissing"
+			f.PodProblemReason = v1alpha1.ReasonBackupStorageClassMissing
 			f.PodProblem = fmt.Sprintf("PVC %s cannot be provisioned: it specifies no StorageClass, and there is no default one; set a "+
 				"default StorageClass, or recreate the PVC with a class", pvc)
 		}
@@ -74,7 +74,7 @@ func ObserveJobState(ctx context.Context, pods, live client.Reader, j *batchv1.J
 			return nil, err
 		}
 		if refusal != "" {
-			f.PodProblemReason, f.PodProblem = "PodForbidden", refusal
+			f.PodProblemReason, f.PodProblem = v1alpha1.ReasonBackupPodForbidden, refusal
 		}
 	}
 	return f, nil
@@ -111,9 +111,6 @@ func jobResultFromPod(p *corev1.Pod) *backup.JobResult {
 	return nil
 }
 
-// reasonUnschedulable is the reason that ExplainPodNotRunning returns for a pod that cannot be scheduled.
-const reasonUnschedulable = "Unschedulable"
-
 // pvcWithoutStorageClass returns the name of a PVC of the pod that is pending because it has no StorageClass,
 // or "".
 func pvcWithoutStorageClass(ctx context.Context, live client.Reader, p *corev1.Pod) (string, error) {
@@ -136,14 +133,14 @@ func pvcWithoutStorageClass(ctx context.Context, live client.Reader, p *corev1.P
 // ExplainPodNotRunning explains why a pod is not running. It returns empty strings if there is no problem.
 func ExplainPodNotRunning(p *corev1.Pod) (reason, message string) {
 	if c := PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
-		return reasonUnschedulable, fmt.Sprintf("Pod %s cannot be scheduled: %s", p.Name, c.Message)
+		return v1alpha1.ReasonBackupPodUnschedulable, fmt.Sprintf("Pod %s cannot be scheduled: %s", p.Name, c.Message)
 	}
 	for _, s := range p.Status.ContainerStatuses {
 		switch {
 		case s.State.Waiting != nil && s.State.Waiting.Reason != "" && s.State.Waiting.Reason != "ContainerCreating" && s.State.Waiting.Reason != "PodInitializing":
 			return s.State.Waiting.Reason, fmt.Sprintf("Pod %s cannot start: %s", p.Name, s.State.Waiting.Message)
 		case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
-			return "PodFailed", fmt.Sprintf("Pod %s terminated with %s (exit code %d) and reported no result", p.Name, s.State.Terminated.Reason, s.State.Terminated.ExitCode)
+			return v1alpha1.ReasonBackupPodFailed, fmt.Sprintf("Pod %s terminated with %s (exit code %d) and reported no result", p.Name, s.State.Terminated.Reason, s.State.Terminated.ExitCode)
 		}
 	}
 	return "", ""

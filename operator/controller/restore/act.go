@@ -31,7 +31,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedRestor
 	}
 	if err := r.executeAction(ctx, o, d); err != nil {
 		if !kube.IsStaleReadError(err) && !apierrors.IsAlreadyExists(err) {
-			r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}

@@ -110,13 +110,13 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 		f.ReadyMessage = ready.Message
 	}
 	if users := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAuthReady); users != nil {
-		f.PasswordRejected = users.Reason == plan.ReasonCredentialsRefused
+		f.PasswordRejected = users.Reason == v1alpha1.ReasonCredentialsRefused
 	}
 	if valid := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionConfigValid); valid != nil && valid.Status == metav1.ConditionFalse {
 		f.SpecError = valid.Message
 	}
 	if available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable); available != nil {
-		f.DataLost = available.Reason == plan.ReasonDataLost
+		f.DataLost = available.Reason == v1alpha1.ReasonDataLost
 	}
 	o.plannerState.Cluster = f
 	f.RecreatedOnExistingPVCs = !f.HasServedClients && o.clusterIDFromPVCs() != ""
@@ -254,7 +254,7 @@ func (r *Reconciler) observePreRestoreBackup(ctx context.Context, o *observedRes
 	}
 	why, err := kube.ExplainMissingBackupData(ctx, r.APIReader, b)
 	if why != "" {
-		o.plannerState.PreRestoreBackup.Failure = &restore.Failure{Reason: "ClaimDeleted", Message: why}
+		o.plannerState.PreRestoreBackup.Failure = &restore.Failure{Reason: v1alpha1.ReasonRestoreMemberPVCDeleted, Message: why}
 	}
 	return err
 }
@@ -338,7 +338,7 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 			o.manifest = result.Manifest
 		}
 		if result.Manifest.Encryption != "" && o.backupSource.Encryption == nil && f.Failure == nil {
-			f.Failure = &restore.Failure{Reason: "WrongKey", Message: "The backup is encrypted; set spec.encryption to the Secret with its age identity"}
+			f.Failure = &restore.Failure{Reason: v1alpha1.ReasonCommandWrongKey, Message: "The backup is encrypted; set spec.encryption to the Secret with its age identity"}
 		}
 	}
 	return f, nil

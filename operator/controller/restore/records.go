@@ -73,7 +73,7 @@ func (r *Reconciler) ensureRestoreRecordedAsApplied(ctx context.Context, object 
 	if !shouldRecordRestoreInCluster(object) {
 		return ctrl.Result{}, nil
 	}
-	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Reason != "CarriedOut" {
+	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Reason != v1alpha1.ReasonRestoreAlreadyExecuted {
 		return ctrl.Result{}, nil
 	}
 	c, err := r.getTargetClusterIfKeyspacesEnabled(ctx, object)

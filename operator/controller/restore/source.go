@@ -54,16 +54,16 @@ func (r *Reconciler) resolveBackupRef(ctx context.Context, o *observedRestore, n
 	case err != nil:
 		return err
 	case b == nil:
-		o.plannerState.MissingObject = &restore.Failure{Reason: "BackupMissing", Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name)}
+		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreBackupMissing, Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name)}
 		return nil
 	}
 	if c := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); c != nil && c.Status == "True" {
-		o.plannerState.MissingObject = &restore.Failure{Reason: "BackupFailed", Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
+		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreBackupFailed, Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
 			"restore from another backup", name)}
 		return nil
 	}
 	if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) {
-		o.plannerState.MissingObject = &restore.Failure{Reason: "BackupIncomplete", Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
+		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreBackupIncomplete, Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
 		return nil
 	}
 	o.setBackupSource(resources.BackupArtifactPath(b), &b.Spec)
@@ -76,10 +76,10 @@ func (r *Reconciler) resolveScheduleRef(ctx context.Context, o *observedRestore,
 	case err != nil:
 		return err
 	case s == nil:
-		o.plannerState.MissingObject = &restore.Failure{Reason: "ScheduleMissing", Message: fmt.Sprintf(
+		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreScheduleMissing, Message: fmt.Sprintf(
 			"MetaStoreBackupSchedule %s does not exist; to restore from the archive of a deleted schedule, use source.artifact", name)}
 	case s.Spec.Changes == nil:
-		o.plannerState.MissingObject = &restore.Failure{Reason: "ChangesMissing", Message: fmt.Sprintf(
+		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreChangesMissing, Message: fmt.Sprintf(
 			"MetaStoreBackupSchedule %s has no spec.changes; restore one of its backups with source.backupRef", name)}
 	default:
 		o.setBackupSource(resources.ArchivePath(s), &s.Spec.Template.Spec)
@@ -103,7 +103,7 @@ func checkLatestRecoveryPoint(job *batchv1.Job, found *v1alpha1.Moment) *restore
 	if err != nil || !found.Time.Time.Before(stored) {
 		return nil
 	}
-	return &restore.Failure{Reason: "MomentUnreachable", Message: fmt.Sprintf(
+	return &restore.Failure{Reason: v1alpha1.ReasonCommandNoRecoveryPoint, Message: fmt.Sprintf(
 		"The schedule has archived changes until %s, but image %s finds none after %s; use a cluster version that is at least the "+
 			"archiver's, or set spec.until.time",
 		stored.Format(time.RFC3339), job.Annotations[annotationImage], found.Time.UTC().Format(time.RFC3339Nano))}
@@ -141,7 +141,7 @@ func (r *Reconciler) checkJobInputsExist(ctx context.Context, o *observedRestore
 			return err
 		}
 		if pvc == nil {
-			o.plannerState.MissingObject = &restore.Failure{Reason: "ClaimMissing", Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
+			o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreSourcePVCMissing, Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
 			return nil
 		}
 		o.backupSource.IsVolumeReadOnly = !slices.ContainsFunc(pvc.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool { return m != corev1.ReadOnlyMany })
@@ -187,7 +187,7 @@ func (r *Reconciler) checkSecretKeys(ctx context.Context, o *observedRestore, ne
 	}
 	for _, key := range need.requiredKeys {
 		if s == nil || len(s.Data[key]) == 0 {
-			o.plannerState.MissingObject = &restore.Failure{Reason: "SecretMissing", Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
+			o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreSecretMissing, Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
 			if key == v1alpha1.EncryptionKeyRecipients {
 				o.plannerState.MissingObject.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
 			}

@@ -80,7 +80,7 @@ func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d re
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
-		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
+		reason, message = v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
 	stalled := d.Outcome == restore.OutcomeFailed || d.IsWaitOverdue(o.plannerState.Now) || apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	ready := kube.FalseCondition(reason, message)

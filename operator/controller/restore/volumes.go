@@ -37,7 +37,7 @@ func (r *Reconciler) checkVolumesMountableOnSameNode(ctx context.Context, o *obs
 	if err != nil || !known || slices.ContainsFunc(nodes, both) {
 		return err
 	}
-	o.plannerState.MissingObject = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
+	o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreVolumeNodeConflict, Message: fmt.Sprintf(
 		"No node can mount both the source PVC %s and the first member's PVC %s; copy the backup to a volume that the first "+
 			"member's node can mount, or to a bucket", source.Name, o.firstMemberPVC.Name)}
 	return nil

@@ -50,11 +50,11 @@ func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStor
 		// The archiver's Deployment could not be updated. If the archiver still uses an outdated destination
 		// or encryption key, stop it instead.
 		if a.plannerState.OutputConfigOutdated && action != backup.StopArchiver {
-			a.plannerState.WaitReason = &backup.WaitReason{Reason: "ActionFailed", Message: err.Error()}
+			a.plannerState.WaitReason = &backup.WaitReason{Reason: v1alpha1.ReasonActionFailed, Message: err.Error()}
 			action, health = backup.NextForArchiver(a.plannerState)
 			err = errors.Join(err, r.executeArchiverAction(ctx, s, a, action, health))
 		}
-		health = backup.ArchiveHealth{State: backup.ArchiveDegraded, Reason: "ActionFailed", Message: err.Error()}
+		health = backup.ArchiveHealth{State: backup.ArchiveDegraded, Reason: v1alpha1.ReasonActionFailed, Message: err.Error()}
 	}
 	report := newArchiveStatusReport(s, health, a.plannerState.Progress)
 	report.requeueAfter = r.archiverPollInterval(action, health, a.plannerState.ArchiveRecordedInStatus)
@@ -96,19 +96,19 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 		return a, err
 	}
 	if d != nil && !w.DeploymentExists && w.WaitReason == nil {
-		w.WaitReason = &backup.WaitReason{Reason: "NameTaken", Message: fmt.Sprintf(
+		w.WaitReason = &backup.WaitReason{Reason: v1alpha1.ReasonArchiverNameConflict, Message: fmt.Sprintf(
 			"Deployment %s belongs to another owner; delete it, or rename the schedule", d.Name)}
 	}
 	if a.desiredDeployment != nil {
 		var conflict string
 		if w.DeploymentNeedsApply, conflict = r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(s), a.desiredDeployment.Name, a.desiredDeployment, a.liveDeployment, r.Now()); conflict != "" {
-			w.WaitReason = &backup.WaitReason{Reason: "Contested", Message: conflict}
+			w.WaitReason = &backup.WaitReason{Reason: v1alpha1.ReasonArchiverContested, Message: conflict}
 		}
 	}
 	// Someone has paused the Deployment's rollout, so the archiver pod still runs with an outdated pod
 	// template.
 	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas {
-		w.OutputConfigOutdated, w.WaitReason = true, &backup.WaitReason{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
+		w.OutputConfigOutdated, w.WaitReason = true, &backup.WaitReason{Reason: v1alpha1.ReasonArchiverRolloutPaused, Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
 	}
 	if w.DeploymentExists {
 		err = r.observeArchiverProgress(ctx, s, a)
@@ -145,7 +145,7 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s, AgeRecipientsHash: found.AgeRecipientsHash}.WritesSameArchiveAs(a.liveDeployment)
 	w.MustStopArchiver = w.WaitReason != nil && slices.Contains(archiverStopReasons, w.WaitReason.Reason)
 	if pvc := found.DestinationPVC; pvc != nil && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
-		w.MustStopArchiver, w.WaitReason = true, &backup.WaitReason{Reason: "ClaimExclusive", Message: fmt.Sprintf(
+		w.MustStopArchiver, w.WaitReason = true, &backup.WaitReason{Reason: v1alpha1.ReasonArchiverPVCExclusive, Message: fmt.Sprintf(
 			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not share it with the archiver pod; use another PVC", pvc.Name)}
 	}
 	w.ClusterHibernated = r.isSourceClusterHibernated(ctx, s, search.Cluster, found)
@@ -166,7 +166,7 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 
 // archiverStopReasons lists the problems for which the operator stops a running change archiver. Otherwise,
 // the archiver's pod would keep its PVC mounted and block the PVC's deletion forever.
-var archiverStopReasons = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
+var archiverStopReasons = []string{v1alpha1.ReasonSourceClusterMissing, v1alpha1.ReasonSourceKeyspaceMissing, v1alpha1.ReasonPVCDeleting}
 
 // sourceClusterKey returns the key of the cluster whose changes a schedule archives. k is nil unless the
 // schedule backs up a keyspace.

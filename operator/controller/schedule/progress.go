@@ -62,7 +62,7 @@ func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.Me
 		w.Progress = &p
 	// Report the error only for a ready pod, because an unready one may not be listening yet.
 	case ready != nil && ready.Status == corev1.ConditionTrue:
-		w.PodProblem = &backup.WaitReason{Reason: "NoAnswer", Message: fmt.Sprintf(
+		w.PodProblem = &backup.WaitReason{Reason: v1alpha1.ReasonArchiverNoResponse, Message: fmt.Sprintf(
 			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverStatusPort, err)}
 	}
 	return nil
@@ -90,7 +90,7 @@ func (r *Reconciler) findArchiverPod(ctx context.Context, s *v1alpha1.MetaStoreB
 func explainPodCreateFailure(d *appsv1.Deployment) *backup.WaitReason {
 	for _, c := range d.Status.Conditions {
 		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			return &backup.WaitReason{Reason: "PodForbidden", Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
+			return &backup.WaitReason{Reason: v1alpha1.ReasonBackupPodForbidden, Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
 		}
 	}
 	return nil

@@ -168,7 +168,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, s *v1alpha1.MetaS
 		}
 	}
 	if err != nil {
-		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
+		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s: %v", d.Message, err)
 		return fmt.Errorf("%s %s: %w", d.Action, d.BackupName, err)
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "backup", d.BackupName, "reason", d.Reason, "message", d.Message)

@@ -98,8 +98,8 @@ func (r *Reconciler) reportInvalidSpec(ctx context.Context, s *v1alpha1.MetaStor
 	updated.Status.ObservedGeneration = s.Generation
 	updated.Status.NextScheduleTime = nil
 	now := r.Now()
-	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionReady, kube.FalseCondition("ScheduleInvalid", invalid.Error()))
-	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionStalled, kube.TrueCondition("ScheduleInvalid", invalid.Error()))
+	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionReady, kube.FalseCondition(v1alpha1.ReasonScheduleInvalid, invalid.Error()))
+	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionStalled, kube.TrueCondition(v1alpha1.ReasonScheduleInvalid, invalid.Error()))
 	return r.patchStatus(ctx, s, updated, changes)
 }
 
@@ -133,18 +133,18 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 	c, applicable := backupCurrentCondition(w)
 	switch {
 	case actErr != nil:
-		set(v1alpha1.ConditionReady, kube.FalseCondition("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
+		set(v1alpha1.ConditionReady, kube.FalseCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case w.Suspended:
-		set(v1alpha1.ConditionReady, kube.TrueCondition("Suspended", "Scheduled backups are suspended"))
+		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduleSuspended, "Scheduled backups are suspended"))
 	// Copy the warning about overdue backups to the Ready condition, whose message kubectl get displays.
 	case applicable && c.Status == metav1.ConditionFalse:
-		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", c.Message+"; run kubectl get metastorebackups for details"))
+		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled, c.Message+"; run kubectl get metastorebackups for details"))
 	case changes.health.State == backup.ArchiveDegraded:
-		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", "Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))
-	case applicable && c.Reason == backup.ReasonClusterChanged:
-		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", c.Message))
+		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled, "Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))
+	case applicable && c.Reason == v1alpha1.ReasonClusterChanged:
+		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled, c.Message))
 	default:
-		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", "Backups are running on schedule"))
+		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled, "Backups are running on schedule"))
 	}
 	meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionStalled)
 	if applicable {
@@ -194,7 +194,7 @@ func (r *Reconciler) patchStatus(ctx context.Context, s, updated *v1alpha1.MetaS
 	r.emitArchiveEvents(s, updated, changes.health)
 	for _, t := range []string{v1alpha1.ConditionStalled, v1alpha1.ConditionBackupCurrent} {
 		before, after := meta.FindStatusCondition(s.Status.Conditions, t), meta.FindStatusCondition(updated.Status.Conditions, t)
-		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) || after.Reason == backup.ReasonClusterChanged)
+		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) || after.Reason == v1alpha1.ReasonClusterChanged)
 		if bad && (before == nil || before.Status != after.Status || before.Reason != after.Reason) {
 			r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, after.Reason, t, "%s", after.Message)
 		}

@@ -139,7 +139,7 @@ type ArchiveHealth struct {
 // destination in plaintext, which cannot be undone.
 func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
 	if w.DeploymentTerminating && w.Progress != nil { // a terminating Deployment does not roll out changes, so its pod keeps the old settings
-		return "", ArchiveHealth{ArchiveDegraded, "Terminating", "A finalizer is blocking the deletion of the archiver's " +
+		return "", ArchiveHealth{ArchiveDegraded, v1alpha1.ReasonArchiverTerminating, "A finalizer is blocking the deletion of the archiver's " +
 			"Deployment, whose pod is still running with its previous settings"}
 	}
 	if v, stops := w.stopReason(); stops {
@@ -148,7 +148,7 @@ func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
 		}
 		return "", v
 	}
-	starting := ArchiveHealth{ArchiveStarting, "Starting", "Starting the archiver pod"}
+	starting := ArchiveHealth{ArchiveStarting, v1alpha1.ReasonArchiverStarting, "Starting the archiver pod"}
 	switch {
 	case w.WaitReason != nil: // the archiver cannot be updated now; a running one keeps its current settings
 	case !w.ArchiveRecordedInStatus:
@@ -167,13 +167,13 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	case !w.ArchivingEnabled && !w.DeploymentExists:
 		return ArchiveHealth{}, true
 	case !w.ArchivingEnabled:
-		return ArchiveHealth{ArchivePaused, "Stopping", "Stopping the archiver, because spec.changes was removed"}, true
+		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonArchiverStopping, "Stopping the archiver, because spec.changes was removed"}, true
 	case w.ScheduleSuspended:
-		return ArchiveHealth{ArchivePaused, "Suspended", "Archiving is paused while the schedule is suspended"}, true
+		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonScheduleSuspended, "Archiving is paused while the schedule is suspended"}, true
 	case w.ClusterHibernated:
-		return ArchiveHealth{ArchivePaused, "Hibernated", "Archiving is paused while the cluster is hibernated"}, true
+		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonArchiverHibernated, "Archiving is paused while the cluster is hibernated"}, true
 	case w.ActiveRestoreName != "":
-		return ArchiveHealth{ArchivePaused, "Restoring", fmt.Sprintf("Archiving is paused, because restore %s has stopped the "+
+		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonArchiverRestoring, fmt.Sprintf("Archiving is paused, because restore %s has stopped the "+
 			"members and may need the PVC on another node", w.ActiveRestoreName)}, true
 	case w.MustStopArchiver:
 		return degradedHealth(w.WaitReason), true
@@ -187,7 +187,7 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 
 // transientStartupReasons lists the values of WaitReason.Reason that are expected while a new cluster or
 // keyspace is starting. They are not reported as problems.
-var transientStartupReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
+var transientStartupReasons = []string{v1alpha1.ReasonSourceClusterNotAvailable, v1alpha1.ReasonSourceCertificatesMissing, v1alpha1.ReasonSourceKeyspaceNotReady}
 
 // archiveHealth returns whether the change archive is up to date and, if it is not, the most likely cause.
 func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
@@ -196,11 +196,11 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	current := p != nil && p.HasBaseSnapshot && w.Now.Sub(p.WindowEnd) <= maxArchiveLag
 	switch {
 	case current && h == nil:
-		return ArchiveHealth{ArchiveCurrent, "Current", upToDate}
+		return ArchiveHealth{ArchiveCurrent, v1alpha1.ReasonArchiverCurrent, upToDate}
 	case current && h.NeedsUserAction: // the archiver still works, but could not be restarted until the user fixes the problem
 		return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message + "; the archiver is still running, but cannot be updated or restarted"}
 	case current:
-		return ArchiveHealth{ArchiveCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
+		return ArchiveHealth{ArchiveCurrent, v1alpha1.ReasonArchiverCurrent, upToDate + ", but the archiver cannot be updated now: " + h.Message}
 	case h != nil && !w.DeploymentExists && !h.NeedsUserAction && slices.Contains(transientStartupReasons, h.Reason):
 		return ArchiveHealth{ArchiveWaiting, h.Reason, h.Message}
 	case h != nil:
@@ -212,9 +212,9 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	case p.FailureReason != "":
 		return ArchiveHealth{ArchiveDegraded, p.FailureReason, cmp.Or(p.FailureMessage, "The archiver cannot store changes")}
 	case !p.HasBaseSnapshot || p.WindowEnd.IsZero():
-		return ArchiveHealth{ArchiveStarting, "Copying", "Writing a base snapshot; new changes become restorable once it is complete"}
+		return ArchiveHealth{ArchiveStarting, v1alpha1.ReasonArchiverWritingBaseSnapshot, "Writing a base snapshot; new changes become restorable once it is complete"}
 	}
-	return ArchiveHealth{ArchiveDegraded, "Behind", "The archive is lagging: the recovery window ends at " + p.WindowEnd.UTC().Format(time.RFC3339)}
+	return ArchiveHealth{ArchiveDegraded, v1alpha1.ReasonArchiverBehind, "The archive is lagging: the recovery window ends at " + p.WindowEnd.UTC().Format(time.RFC3339)}
 }
 
 func degradedHealth(h *WaitReason) ArchiveHealth {

@@ -3,6 +3,8 @@ package backup
 import (
 	"fmt"
 	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 // Next returns the next step for a MetaStoreBackup.
@@ -13,7 +15,7 @@ func Next(w State) Decision {
 	case w.Outcome != "":
 		return planFinishedBackupCleanup(&w)
 	case w.ShouldDeleteArtifact && !w.HasFinalizer:
-		return Decision{Action: AddFinalizer, Reason: "ArtifactOwned", Message: "Adding a finalizer, so that the artifact is " +
+		return Decision{Action: AddFinalizer, Reason: v1alpha1.ReasonBackupAddingFinalizer, Message: "Adding a finalizer, so that the artifact is " +
 			"deleted with the MetaStoreBackup"}
 	case w.BackupJob != nil:
 		return planRunningJob(&w)
@@ -42,11 +44,11 @@ func planJobStart(w *State) Decision {
 	}
 	switch {
 	case !w.Now.Before(w.deadlineAt()):
-		return failedDecision("DeadlineExceeded", "%s", w.deadlineExceededMessage())
+		return failedDecision(v1alpha1.ReasonBackupDeadlineExceeded, "%s", w.deadlineExceededMessage())
 	case w.DestinationPVCMissing:
-		return Decision{Action: CreateDestinationPVC, Reason: "ClaimMissing", Message: "Creating the destination PVC"}
+		return Decision{Action: CreateDestinationPVC, Reason: v1alpha1.ReasonPVCMissing, Message: "Creating the destination PVC"}
 	}
-	return Decision{Action: StartBackupJob, Reason: "Started", Message: "Starting the backup Job"}
+	return Decision{Action: StartBackupJob, Reason: v1alpha1.ReasonBackupStarted, Message: "Starting the backup Job"}
 }
 
 // planRunningJob returns the next step for a backup whose Job exists.
@@ -57,42 +59,42 @@ func planJobStart(w *State) Decision {
 func planRunningJob(w *State) Decision {
 	j, r := w.BackupJob, w.BackupJob.Result
 	switch {
-	case r != nil && r.Reason == ReasonAlreadyExists && r.Manifest != nil && (w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
+	case r != nil && r.Reason == v1alpha1.ReasonCommandAlreadyExists && r.Manifest != nil && (w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
 		r != nil && r.Succeeded && r.Manifest != nil:
 		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers may take the snapshot from a lagging follower, which misses recent writes
-			return failedDecision("Behind", "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
+			return failedDecision(v1alpha1.ReasonBackupBehind, "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
 				"but the cluster had applied index %d; take another backup",
 				r.Manifest.RaftIndex, w.AppliedIndexAtStart)
 		}
 		return Decision{
-			Outcome: OutcomeComplete, Reason: string(OutcomeComplete), Manifest: r.Manifest,
+			Outcome: OutcomeComplete, Reason: v1alpha1.ReasonBackupComplete, Manifest: r.Manifest,
 			Message: fmt.Sprintf("Backed up %d keys at revision %d, %d bytes", r.Manifest.Keys, r.Manifest.Revision, r.Manifest.StoredBytes),
 		}
-	case r != nil && r.Reason == ReasonAlreadyExists:
+	case r != nil && r.Reason == v1alpha1.ReasonCommandAlreadyExists:
 		return failedDecision(r.Reason, "%s; use another backup name, or delete the existing artifact", r.Message)
 	case r.isPermanentFailure():
 		return failedDecision(r.Reason, "%s", r.Message)
 	case j.Terminating:
-		return Decision{Reason: "JobDeleted", Message: "The backup Job is being deleted and will be recreated"}
+		return Decision{Reason: v1alpha1.ReasonBackupJobDeleted, Message: "The backup Job is being deleted and will be recreated"}
 	case j.Complete:
-		return Decision{Action: RemoveBackupJob, Reason: "ResultLost", Message: "The backup Job completed, but its pod and result are " +
+		return Decision{Action: RemoveBackupJob, Reason: v1alpha1.ReasonBackupResultLost, Message: "The backup Job completed, but its pod and result are " +
 			"gone; running it again to get the result"}
 	case j.Failed:
 		return w.failedJobDecision()
 	case !w.Now.Before(w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)):
-		return failedDecision("DeadlineExceeded", "%s", w.appendLastJobError(w.deadlineExceededMessage()))
+		return failedDecision(v1alpha1.ReasonBackupDeadlineExceeded, "%s", w.appendLastJobError(w.deadlineExceededMessage()))
 	}
 	return w.runningJobDecision()
 }
 
 // runningJobDecision returns a decision that waits for the running backup Job and describes its progress.
 func (w *State) runningJobDecision() Decision {
-	d := Decision{Reason: "Running", Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)}
+	d := Decision{Reason: v1alpha1.ReasonBackupRunning, Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)}
 	switch j := w.BackupJob; {
 	case j.PodProblem != "":
 		d.Reason, d.Message, d.EmitWarningEvent = j.PodProblemReason, j.PodProblem, true
 	case j.Result != nil:
-		d.Reason, d.Message, d.EmitWarningEvent = "Retrying", fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
+		d.Reason, d.Message, d.EmitWarningEvent = v1alpha1.ReasonBackupRetrying, fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
 	}
 	return d
 }
@@ -103,13 +105,13 @@ func (w *State) failedJobDecision() Decision {
 	j := w.BackupJob
 	switch {
 	case j.FailedReason == "DeadlineExceeded":
-		return failedDecision("DeadlineExceeded", "%s", w.appendLastJobError(w.deadlineExceededMessage()))
+		return failedDecision(v1alpha1.ReasonBackupDeadlineExceeded, "%s", w.appendLastJobError(w.deadlineExceededMessage()))
 	case j.Result != nil:
 		return failedDecision(j.Result.Reason, "%s", j.Result.Message)
 	case j.PodProblem != "":
 		return failedDecision(j.PodProblemReason, "%s", j.PodProblem)
 	}
-	return failedDecision("JobFailed", "The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
+	return failedDecision(v1alpha1.ReasonBackupJobFailed, "The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
 }
 
 // appendLastJobError appends the Job's last known problem to a message.
@@ -176,33 +178,33 @@ func (w *State) ttlExpiresAt() time.Time {
 func planDeletion(w *State) Decision {
 	switch j := w.BackupJob; {
 	case !w.HasFinalizer:
-		return Decision{Reason: "Deleting", Message: "The backup is being deleted"}
+		return Decision{Reason: v1alpha1.ReasonBackupDeleting, Message: "The backup is being deleted"}
 	case w.Outcome != OutcomeComplete && j != nil && (j.Result == nil || !j.Result.Succeeded):
 		return w.stopBackupJob()
 	case w.Outcome != OutcomeComplete && j == nil && !w.MayHavePartialOutput:
-		return Decision{Action: RemoveFinalizer, Reason: "NothingStored", Message: "This backup has no artifact to delete"}
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupNothingStored, Message: "This backup has no artifact to delete"}
 	case w.DestinationPVCDeleted:
-		return Decision{Action: RemoveFinalizer, Reason: "ClaimGone", Message: "The destination PVC no longer exists, so there is no artifact to delete"}
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupPVCGone, Message: "The destination PVC no longer exists, so there is no artifact to delete"}
 	case w.ArtifactDeleteJob != nil:
 		return w.checkDeleteJob()
 	case !w.withinDeletionTimeout():
 		return w.abandonArtifact("the deletion timed out before its Job could be created")
 	case w.MayBelongToOtherCluster:
 		return Decision{
-			Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,
+			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactLeft, EmitWarningEvent: true,
 			Message: "Keeping the artifact, because it is not from the current cluster and may belong to another cluster with the same " +
 				"name; delete it with metastore backup delete",
 		}
 	case w.MayHavePartialOutput, w.ttlExpired(w.DeletionRequestedAt.Add(maxClockSkew)):
 	case w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)):
-		return Decision{Reason: "DeletingArtifact", Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)}
+		return Decision{Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)}
 	case !w.HasOtherCompleteBackup:
 		return Decision{
-			Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,
+			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactLeft, EmitWarningEvent: true,
 			Message: "Keeping the artifact, because its cluster or keyspace has no other complete backup; delete it with metastore backup delete",
 		}
 	}
-	return Decision{Action: StartArtifactDeleteJob, Reason: "DeletingArtifact", Message: "Deleting the artifact"}
+	return Decision{Action: StartArtifactDeleteJob, Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: "Deleting the artifact"}
 }
 
 // stopBackupJob deletes the backup Job. If the pod's node is unresponsive and the deletion times out, the
@@ -210,18 +212,18 @@ func planDeletion(w *State) Decision {
 func (w *State) stopBackupJob() Decision {
 	switch {
 	case !w.withinDeletionTimeout():
-		return Decision{Action: RemoveFinalizer, Reason: "JobStopping", EmitWarningEvent: true, Message: "The backup Job did not stop in time; its partial " +
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupJobStopping, EmitWarningEvent: true, Message: "The backup Job did not stop in time; its partial " +
 			"output may remain in the destination"}
 	case !w.BackupJob.Terminating:
-		return Decision{Action: RemoveBackupJob, Reason: "Deleting", Message: "Stopping the backup Job, because the backup is being deleted"}
+		return Decision{Action: RemoveBackupJob, Reason: v1alpha1.ReasonBackupDeleting, Message: "Stopping the backup Job, because the backup is being deleted"}
 	}
 	return w.awaitArtifactDeletion("Waiting for the backup Job to stop")
 }
 
 func (w *State) checkDeleteJob() Decision {
 	switch j := w.ArtifactDeleteJob; {
-	case j.Result != nil && (j.Result.Succeeded || j.Result.Reason == ReasonNotFound), j.Complete:
-		return Decision{Action: RemoveFinalizer, Reason: "ArtifactDeleted", Message: "Deleted the artifact"}
+	case j.Result != nil && (j.Result.Succeeded || j.Result.Reason == v1alpha1.ReasonCommandNotFound), j.Complete:
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactDeleted, Message: "Deleted the artifact"}
 	case j.Failed || j.Result.isPermanentFailure() || !w.withinDeletionTimeout():
 		why := j.PodProblem
 		if j.Result != nil {
@@ -246,14 +248,14 @@ func (w *State) withinDeletionTimeout() bool {
 }
 
 func (w *State) awaitArtifactDeletion(why string) Decision {
-	return Decision{Reason: "DeletingArtifact", Message: why, RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout)}
+	return Decision{Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: why, RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout)}
 }
 
 // abandonArtifact removes the MetaStoreBackup's finalizer and leaves the backup data in the destination. This
 // keeps an unreachable destination from blocking namespace deletion forever.
 func (w *State) abandonArtifact(why string) Decision {
 	return Decision{
-		Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,
+		Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactLeft, EmitWarningEvent: true,
 		Message: "The artifact could not be deleted and remains in the destination: " + why,
 	}
 }

@@ -13,15 +13,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Failure reasons that the "metastore backup" command reports and that the planner handles specially.
-const (
-	ReasonAlreadyExists   = "AlreadyExists"
-	ReasonNotFound        = "NotFound"
-	reasonInvalidArgument = "InvalidArgument"
-)
-
 // permanentFailureReasons are the failure reasons that a retry cannot fix.
-var permanentFailureReasons = []string{reasonInvalidArgument, ReasonAlreadyExists, "DestinationReadOnly", "WrongCluster", "NewerFormat", "WrongKey"}
+var permanentFailureReasons = []string{v1alpha1.ReasonCommandInvalidArgument, v1alpha1.ReasonCommandAlreadyExists, v1alpha1.ReasonCommandDestinationReadOnly, v1alpha1.ReasonCommandWrongCluster, v1alpha1.ReasonCommandNewerFormat, v1alpha1.ReasonCommandWrongKey}
 
 // maxJobMessageBytes limits how much of a Job's message is copied into conditions and events.
 const maxJobMessageBytes = 1024
@@ -128,7 +121,7 @@ func sanitizeReason(reason string) string {
 		return -1
 	}, reason)
 	if out == "" {
-		return "Failed"
+		return v1alpha1.ReasonCommandFailed
 	}
 	return out
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 // ScheduleState is the observed state that NextForSchedule uses to plan the next step for a backup schedule.
@@ -121,7 +123,7 @@ func NextForSchedule(w ScheduleState) ScheduleDecision {
 	}
 	if due := w.pendingScheduledTime(); !due.IsZero() {
 		if name := w.backupNameAt(due); !w.hasBackup(name) {
-			if d = w.planBackupCreation(d, name, "Scheduled", fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
+			if d = w.planBackupCreation(d, name, v1alpha1.ReasonScheduled, fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
 				d.ScheduledAt, d.LastScheduledAt = due, due
 			}
 			return d
@@ -333,14 +335,10 @@ type Freshness struct {
 	Reason, Message          string
 }
 
-// ReasonClusterChanged is the condition reason while retention keeps a backup of a previous cluster with the
-// same name.
-const ReasonClusterChanged = "ClusterChanged"
-
 // CheckFreshness evaluates whether the backups of a schedule are up to date.
 func CheckFreshness(w ScheduleState) Freshness {
 	if w.Suspended {
-		return Freshness{Reason: "Suspended", Message: fmt.Sprintf("Schedule %s is suspended", w.Name)}
+		return Freshness{Reason: v1alpha1.ReasonScheduleSuspended, Message: fmt.Sprintf("Schedule %s is suspended", w.Name)}
 	}
 	complete := w.backupsNotInFuture(OutcomeComplete)
 	due := w.Cron.LatestTimeBetween(w.CreatedAt, w.Now)
@@ -350,18 +348,18 @@ func CheckFreshness(w ScheduleState) Freshness {
 	last := newestPerCluster(complete)
 	switch {
 	case len(last) > 1 && !last[0].timestampForRetention().Before(due) && w.Retention != nil:
-		return Freshness{BackupExpected: true, UpToDate: true, Reason: ReasonClusterChanged, Message: fmt.Sprintf(
+		return Freshness{BackupExpected: true, UpToDate: true, Reason: v1alpha1.ReasonClusterChanged, Message: fmt.Sprintf(
 			"Backup %s of schedule %s is complete; backup %s is the last one from before the cluster was recreated or restored, and is "+
 				"kept until you delete it",
 			last[0].Name, w.Name, last[1].Name)}
 	case len(complete) > 0 && !complete[0].timestampForRetention().Before(due):
-		return Freshness{BackupExpected: true, UpToDate: true, Reason: "Current", Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
+		return Freshness{BackupExpected: true, UpToDate: true, Reason: v1alpha1.ReasonBackupCurrent, Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
 	case due.IsZero():
 		return Freshness{Reason: "NotDueYet", Message: fmt.Sprintf("No backup of schedule %s is due yet", w.Name)}
 	}
-	c := Freshness{BackupExpected: true, Reason: "BackupMissing", Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
+	c := Freshness{BackupExpected: true, Reason: v1alpha1.ReasonScheduledBackupMissing, Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
 	if failedBackups := w.backupsNotInFuture(OutcomeFailed); len(failedBackups) > 0 && !failedBackups[0].timestampForRetention().Before(due) {
-		c.Reason = "BackupFailed"
+		c.Reason = v1alpha1.ReasonScheduledBackupFailed
 		c.Message += fmt.Sprintf("; backup %s failed: %s", failedBackups[0].Name, failedBackups[0].FailureReason)
 	}
 	return c

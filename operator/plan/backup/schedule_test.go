@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 // scheduleSim simulates a schedule under a clock that the test advances.
@@ -305,7 +307,7 @@ func TestRetentionAfterALostCluster(t *testing.T) {
 		t.Errorf("left are %q", got)
 	}
 	got := CheckFreshness(c.w)
-	if !got.UpToDate || got.Reason != ReasonClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
+	if !got.UpToDate || got.Reason != v1alpha1.ReasonClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
 		t.Errorf("says %+v", got)
 	}
 }

@@ -41,7 +41,7 @@ func planCorruptMemberRemoval(w *State) *Decision {
 	}
 	switch {
 	case corrupt[0] || consistent < quorumSize(voters):
-		return w.waitWithTimeout(opReplaceMember, -1, 0, ReasonDataCorrupt,
+		return w.waitWithTimeout(opReplaceMember, -1, 0, v1alpha1.ReasonDataCorrupt,
 			"the members' data is inconsistent and no majority agrees, so reads and writes are rejected; restore a backup, or "+
 				"determine which members have the correct data, remove the others and disarm the alarm")
 	case len(corruptList) > 0:
@@ -51,7 +51,7 @@ func planCorruptMemberRemoval(w *State) *Decision {
 		if a.Type == v1alpha1.AlarmCorrupt {
 			s := newStep(DisarmAlarm, -1)
 			s.Alarm = a
-			return stepDecision(opReplaceMember, -1, s, ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.MemberID))
+			return stepDecision(opReplaceMember, -1, s, v1alpha1.ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.MemberID))
 		}
 	}
 	return nil
@@ -63,10 +63,10 @@ func planCorruptMemberRemoval(w *State) *Decision {
 func (w *State) replaceCorruptMember(m Member, corrupt map[MemberID]bool) *Decision {
 	switch {
 	case m.Ordinal < 0:
-		return w.waitWithTimeout(opReplaceMember, -1, 0, ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
+		return w.waitWithTimeout(opReplaceMember, -1, 0, v1alpha1.ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
 			"operator; remove it manually", uint64(m.ID))
 	case w.Spec.Repair.ManualOnly:
-		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
+		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, v1alpha1.ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
 	}
 	if m.IsLeader {
 		for _, transferee := range w.Members {
@@ -75,10 +75,10 @@ func (w *State) replaceCorruptMember(m Member, corrupt map[MemberID]bool) *Decis
 			}
 			s := newStep(MoveLeader, transferee.Ordinal)
 			s.MemberID = transferee.ID
-			return stepDecision(opReplaceMember, m.Ordinal, s, ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, transferee.Ordinal)
+			return stepDecision(opReplaceMember, m.Ordinal, s, v1alpha1.ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, transferee.Ordinal)
 		}
 	}
-	return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
+	return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
 }
 
 // planNoSpaceRecovery handles a NOSPACE alarm. It compacts the revision history, which deletes no keys,
@@ -107,11 +107,11 @@ func planNoSpaceRecovery(w *State) *Decision {
 	disarm := newStep(DisarmAlarm, -1)
 	disarm.Alarm = *alarm
 	if len(full) == 0 {
-		return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
+		return stepDecision(opReclaimSpace, -1, disarm, v1alpha1.ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
 	}
 	for _, m := range full {
-		if !m.HistoryCompacted && !w.isInNoSpaceRecoveryPhase(reasonCompactingHistory, reasonDefragPending, reasonDefragmenting) {
-			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), reasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
+		if !m.HistoryCompacted && !w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonCompactingHistory, v1alpha1.ReasonDefragPending, v1alpha1.ReasonDefragmenting) {
+			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), v1alpha1.ReasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
 				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
 			d.ReasonIfStepFails = "CompactionFailed" // keeps the next reconcile from assuming that the compaction succeeded
 			return d
@@ -128,17 +128,12 @@ func planNoSpaceRecovery(w *State) *Decision {
 			return w.planQuotaIncrease(m)
 		}
 	}
-	return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
+	return stepDecision(opReclaimSpace, -1, disarm, v1alpha1.ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
 }
 
-// Status reasons for the steps of recovering from a NOSPACE alarm: first the revision history is compacted,
-// then each member is defragmented. The next reconcile reads the reason to know which step has been reached.
-const (
-	reasonCompactingHistory = "HistoryKept"
-	reasonDefragPending     = "Fragmented"
-	reasonDefragmenting     = "GivingBack"
-)
-
+// isInNoSpaceRecoveryPhase reports whether the status shows one of the given steps of recovering from a
+// NOSPACE alarm. First the revision history is compacted, then each member is defragmented. The next reconcile
+// reads the reason to know which step has been reached.
 func (w *State) isInNoSpaceRecoveryPhase(reasons ...string) bool {
 	return w.CurrentOperation.Type == opReclaimSpace && slices.Contains(reasons, w.CurrentOperation.Reason)
 }
@@ -159,10 +154,10 @@ func (m Member) usedBytesNearQuota() bool { return m.DBSizeInUseBytes >= m.Quota
 // restarts, the same member is retried for up to DefragmentTimeout before the next member is tried.
 func (w *State) defragmentNextMember(full []Member) *Decision {
 	o := w.CurrentOperation
-	if (o.Type == opReclaimSpace || o.Type == opGrowStorage) && o.Reason == ReasonNoSpace {
+	if (o.Type == opReclaimSpace || o.Type == opGrowStorage) && o.Reason == v1alpha1.ReasonNoSpace {
 		return nil // earlier reconciles have already compacted and defragmented, without freeing enough space
 	}
-	pending, started := w.isInNoSpaceRecoveryPhase(reasonDefragPending), w.isInNoSpaceRecoveryPhase(reasonDefragmenting)
+	pending, started := w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonDefragPending), w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonDefragmenting)
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
 	if pending {
 		until = o.StartedAt.Add(w.Limits.DefragmentTimeout)
@@ -172,13 +167,13 @@ func (w *State) defragmentNextMember(full []Member) *Decision {
 		const message = "defragmenting member %d to reclaim unused space (database size: %d bytes)"
 		switch isCurrent := m.Ordinal == o.MemberOrdinal && w.Now.Before(until); {
 		case pending && isCurrent:
-			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(DefragmentMember, m.Ordinal), reasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
-			d.ReasonIfStepFails = reasonDefragPending
+			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(DefragmentMember, m.Ordinal), v1alpha1.ReasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
+			d.ReasonIfStepFails = v1alpha1.ReasonDefragPending
 			return d
 		case started && isCurrent:
-			return waitDecision(opReclaimSpace, m.Ordinal, until, reasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
+			return waitDecision(opReclaimSpace, m.Ordinal, until, v1alpha1.ReasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
 		case !pending && !started || m.Ordinal > o.MemberOrdinal:
-			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, w.Limits.DefragmentTimeout, reasonDefragPending, message, m.Ordinal, m.DBSizeBytes)
+			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, w.Limits.DefragmentTimeout, v1alpha1.ReasonDefragPending, message, m.Ordinal, m.DBSizeBytes)
 		}
 	}
 	return nil
@@ -193,13 +188,13 @@ func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 			continue
 		}
 		if w.Spec.UsesOnDeleteStrategy {
-			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, 0, ReasonNoSpace,
+			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, 0, v1alpha1.ReasonNoSpace,
 				"member %d needs a restart %s, but spec.update.strategy is OnDelete; delete its pod", m.Ordinal, cause), true
 		}
 		return nil, true
 	}
 	if ordinal, ok := w.expandingVolumeOrdinal(); ok && !w.VolumesByOrdinal[ordinal].ExpansionStuck {
-		return w.waitWithTimeout(opGrowStorage, ordinal, w.Limits.MemberStartTimeout, "VolumeGrows", "waiting for the volume of member %d to be expanded", ordinal), true
+		return w.waitWithTimeout(opGrowStorage, ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonVolumeExpanding, "waiting for the volume of member %d to be expanded", ordinal), true
 	}
 	return nil, false
 }
@@ -209,9 +204,9 @@ func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 // asks the user to act.
 func (w *State) planQuotaIncrease(m Member) *Decision {
 	if next := w.nextAutoGrowBytes(); next > 0 && w.Spec.QuotaScalesWithVolume {
-		return w.expandVolumesTo(m.Ordinal, next, ReasonNoSpace)
+		return w.expandVolumesTo(m.Ordinal, next, v1alpha1.ReasonNoSpace)
 	}
-	return w.waitWithTimeout(opReclaimSpace, m.Ordinal, 0, ReasonNoSpace,
+	return w.waitWithTimeout(opReclaimSpace, m.Ordinal, 0, v1alpha1.ReasonNoSpace,
 		"member %d uses %d bytes of its %d-byte quota and no space can be reclaimed; delete keys, or increase "+
 			"spec.server.quotaBackendBytes or spec.storage.size (spec.storage.autoGrow does this automatically)",
 		m.Ordinal, m.DBSizeBytes, m.QuotaBytes)

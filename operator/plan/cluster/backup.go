@@ -3,6 +3,8 @@ package cluster
 import (
 	"fmt"
 	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 // RequiredBackup is a MetaStoreBackup that must complete before a cluster deletion or an image update.
@@ -59,14 +61,14 @@ func planClusterFinalizer(w *State) *Decision {
 	case w.HasFinalizer == desired:
 		return nil
 	case w.HasFinalizer:
-		return stepDecision(opReconcileObjects, -1, newStep(RemoveClusterFinalizer, -1), "DeletionPolicy", "removing the cluster's finalizer because the volumes are retained on deletion")
+		return stepDecision(opReconcileObjects, -1, newStep(RemoveClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "removing the cluster's finalizer because the volumes are retained on deletion")
 	case w.Spec.BackupThenDelete:
-		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that the cluster is backed up before deletion")
+		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "adding a finalizer so that the cluster is backed up before deletion")
 	case w.KeyspaceBackups.needsFinalizer(false):
-		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that cluster deletion waits for the "+
+		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "adding a finalizer so that cluster deletion waits for the "+
 			"final backups of its keyspaces")
 	}
-	return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that the operator can clean up the "+
+	return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "adding a finalizer so that the operator can clean up the "+
 		"volumes when the cluster is deleted")
 }
 
@@ -77,20 +79,20 @@ func planPVCFinalizers(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		switch v := w.VolumesByOrdinal[ordinal]; {
 		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.podHoldsLastDataCopy(ordinal):
-			return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), "VolumeGivenUp", "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
+			return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), v1alpha1.ReasonReleasingVolume, "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
 		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.needsFinalizer(v.HasFinalizer)):
 			continue
 		case v.HasFinalizer:
 			return w.removePVCFinalizer(ordinal)
 		}
-		return stepDecision(opReconcileObjects, ordinal, newStep(AddPVCFinalizer, ordinal), "DeletionPolicy", "adding a finalizer that keeps the PVC of ordinal "+
+		return stepDecision(opReconcileObjects, ordinal, newStep(AddPVCFinalizer, ordinal), v1alpha1.ReasonDeletionPolicy, "adding a finalizer that keeps the PVC of ordinal "+
 			"%d until its data is backed up", ordinal)
 	}
 	return nil
 }
 
 func (w *State) removePVCFinalizer(ordinal int) *Decision {
-	return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), "DeletionPolicy", "removing the backup finalizer from the PVC of ordinal %d", ordinal)
+	return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), v1alpha1.ReasonDeletionPolicy, "removing the backup finalizer from the PVC of ordinal %d", ordinal)
 }
 
 // planFinalBackup delays the deletion of a cluster until its final backup is complete. The deletion proceeds
@@ -109,22 +111,22 @@ func planFinalBackup(w *State) *Decision {
 		w.Spec.DeleteVolumesWithCluster = true
 		return w.allowClusterDeletion("the final backup %s is complete", b.Name)
 	case w.NamespaceDeleting:
-		return waitDecision(opDeleteCluster, -1, w.Now, ReasonNamespaceDeleted,
+		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonNamespaceDeleted,
 			"cannot take the final backup because the namespace is being deleted, so the volumes are retained; if you need the data, "+
 				"set the reclaim policy of their PersistentVolumes to Retain; then set spec.deletionPolicy to Delete to let the deletion continue")
 	case len(w.PodsByOrdinal) == 0:
 		// The cluster has no pods because it is hibernated, or because foreground cascading deletion has
 		// already removed them.
-		return waitDecision(opDeleteCluster, -1, w.Now, ReasonFinalBackupFailed,
+		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonFinalBackupFailed,
 			"deletion is blocked because no member is running to take the final backup from; set spec.deletionPolicy to Retain to "+
 				"delete the cluster and keep its volumes, or to Delete to delete both")
 	case b.State == BackupMissing:
-		return stepDecision(opDeleteCluster, -1, createBackupStep(b), "LastBackup", "taking a final backup before deleting the cluster")
+		return stepDecision(opDeleteCluster, -1, createBackupStep(b), v1alpha1.ReasonAwaitingFinalBackup, "taking a final backup before deleting the cluster")
 	case b.State == BackupRunning:
-		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, "LastBackup",
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, v1alpha1.ReasonAwaitingFinalBackup,
 			"waiting for backup %s before deleting the cluster: %s", b.Name, b.StatusMessage)
 	case b.State == BackupComplete && b.HasAllWrites():
-		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.MemberStartTimeout, "LastBackup",
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.MemberStartTimeout, v1alpha1.ReasonAwaitingFinalBackup,
 			"deletion is blocked because too few members respond to confirm that the final backup %s contains all writes; bring them "+
 				"back, or set spec.deletionPolicy to Retain or Delete to delete the cluster anyway", b.Name)
 	case b.State == BackupComplete:
@@ -132,11 +134,11 @@ func planFinalBackup(w *State) *Decision {
 		if b.IsLastAttempt {
 			advice = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
 		}
-		return waitDecision(opDeleteCluster, -1, w.Now, ReasonFinalBackupFailed,
+		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonFinalBackupFailed,
 			"deletion is blocked because the data has changed: the final backup %s is missing %s; %s, or set spec.deletionPolicy to "+
 				"Retain or Delete to delete the cluster anyway", b.Name, b.describeMissingWrites(), advice)
 	}
-	return waitDecision(opDeleteCluster, -1, w.Now, ReasonFinalBackupFailed,
+	return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonFinalBackupFailed,
 		"deletion is blocked because the final backup %s failed: %s; delete that MetaStoreBackup to retry, or set "+
 			"spec.deletionPolicy to Retain or Delete to delete the cluster without a backup", b.Name, b.StatusMessage)
 }
@@ -152,7 +154,7 @@ func (w *State) allowClusterDeletion(format string, args ...any) *Decision {
 			return w.removePVCFinalizer(ordinal)
 		}
 	}
-	return stepDecision(opDeleteCluster, -1, newStep(RemoveClusterFinalizer, -1), ReasonDeleting, format, args...)
+	return stepDecision(opDeleteCluster, -1, newStep(RemoveClusterFinalizer, -1), v1alpha1.ReasonDeleting, format, args...)
 }
 
 // awaitPreUpdateBackup waits for the pre-update backup before the first member is restarted with a new image.
@@ -162,11 +164,11 @@ func (w *State) awaitPreUpdateBackup(m Member) *Decision {
 	case b == nil || b.State == BackupComplete:
 		return nil
 	case b.State == BackupMissing:
-		return stepDecision(opRollingUpdate, m.Ordinal, createBackupStep(b), "PreUpdateBackup", "taking a backup before updating the members' image")
+		return stepDecision(opRollingUpdate, m.Ordinal, createBackupStep(b), v1alpha1.ReasonPreUpdateBackup, "taking a backup before updating the members' image")
 	case b.State == BackupRunning:
-		return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.BackupTimeout, "PreUpdateBackup", "waiting for backup %s before updating the members' image: %s", b.Name, b.StatusMessage)
+		return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.BackupTimeout, v1alpha1.ReasonPreUpdateBackup, "waiting for backup %s before updating the members' image: %s", b.Name, b.StatusMessage)
 	}
-	return waitDecision(opRollingUpdate, m.Ordinal, w.Now, ReasonPreUpdateBackupFailed,
+	return waitDecision(opRollingUpdate, m.Ordinal, w.Now, v1alpha1.ReasonPreUpdateBackupFailed,
 		"the image update is blocked because backup %s failed: %s; delete that MetaStoreBackup to retry, or remove "+
 			"spec.update.preUpdateBackup to continue without a backup", b.Name, b.StatusMessage)
 }

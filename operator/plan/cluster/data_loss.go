@@ -39,7 +39,7 @@ func reportDataAtRisk(w *State, blocked *[]SpecProblem) *stageResult {
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if loss := w.checkDataLoss(newStep(DeletePod, ordinal)); loss != "" {
-			*blocked = append(*blocked, SpecProblem{Reason: ReasonDataAtRisk, Message: loss, IsLikelyRootCause: true})
+			*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonDataAtRisk, Message: loss, IsLikelyRootCause: true})
 		}
 	}
 	return nil

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 var lastCopySeeds = flag.Int("lastcopy.seeds", 300, "how many random clusters to try")
@@ -403,7 +405,7 @@ func TestNeverLosesTheLastCopy(t *testing.T) {
 		var d Decision
 		for range 300 {
 			r.tick(t)
-			if slices.ContainsFunc(d.SpecProblems, func(b SpecProblem) bool { return b.Reason == ReasonUnmanagedMember }) {
+			if slices.ContainsFunc(d.SpecProblems, func(b SpecProblem) bool { return b.Reason == v1alpha1.ReasonUnmanagedMember }) {
 				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // the user removes unmanaged members, as the condition message advises
 			}
 			if d = r.reconcile(t, seed, &old); d.Reason == ReasonFullyReconciled && len(d.SpecProblems) == 0 {

@@ -209,49 +209,9 @@ func (d Decision) IsWaitOverdue(now time.Time) bool {
 	return d.IsWaiting() && !now.Before(d.WaitDeadline)
 }
 
-// Values of Decision.Reason that other packages check for, or that users often see in conditions.
-const (
-	ReasonFullyReconciled      = "Steady"
-	ReasonAwaitingRestore      = "AwaitingRestore"
-	ReasonDeleting             = "Deleting"
-	ReasonPaused               = "Paused"
-	ReasonHibernated           = "Hibernated"
-	ReasonConfigInvalid        = "ConfigInvalid"
-	ReasonQuorumLost           = "QuorumLost"
-	ReasonDataLost             = "DataLost"
-	ReasonMembersUnreachable   = "MembersUnreachable"
-	ReasonVolumeCannotGrow     = "VolumeCannotGrow"
-	ReasonUnmanagedMember      = "ForeignMember"
-	ReasonClusterIDMismatch    = "ForeignCluster"
-	ReasonDataDirEmpty         = "DataGone"
-	ReasonDataDirMismatch      = "DataForeign"
-	ReasonDataCorrupt          = "DataCorrupt"
-	ReasonVolumeLost           = "VolumeLost"
-	ReasonVolumeDeleted        = "VolumeDeleted"
-	ReasonDataAtRisk           = "DataAtRisk"
-	ReasonDataFormatTooNew     = "DataFormatTooNew"
-	ReasonDataDirLocked        = "DataLocked"
-	ReasonNodeLost             = "NodeLost"
-	ReasonVolumeFull           = "VolumeFull"
-	ReasonNoSpace              = "NoSpace"
-	ReasonStorageClassDiffers  = "StorageClassDiffers"
-	ReasonStorageClassMissing  = "StorageClassMissing"
-	ReasonPodCannotStart       = "PodRefused"
-	ReasonPodCreateRejected    = "PodForbidden"
-	ReasonObjectNameConflict   = "NameTaken"
-	ReasonObjectUpdateConflict = "ObjectContested"
-	ReasonMemberStarting       = "MemberStarting"
-	ReasonMemberUnhealthy      = "MemberUnhealthy"
-	ReasonCertificatesMissing  = "CertificatesMissing"
-	ReasonCertificateExpiring  = "CertificateExpiring"
-	ReasonPeerTLSNeeded        = "PeerTLSNeeded"
-	ReasonCredentialsMissing   = "CredentialsMissing"
-	ReasonCredentialsRefused   = "CredentialsRefused"
-
-	ReasonFinalBackupFailed     = "LastBackupFailed"
-	ReasonNamespaceDeleted      = "NamespaceDeleted"
-	ReasonPreUpdateBackupFailed = "PreUpdateBackupFailed"
-)
+// ReasonFullyReconciled is the Decision.Reason when there is nothing to do. It never appears in a condition;
+// the reasons that do are in package v1alpha1.
+const ReasonFullyReconciled = "Steady"
 
 // Server exit codes that indicate a problem with the data directory.
 const (

@@ -1,5 +1,7 @@
 package cluster
 
+import "metastore.io/metastore/api/v1alpha1"
+
 // planDeletedPVCReplacement replaces voters whose PVC was deleted, either by planStorageClassChange or by
 // someone else. A deleted PVC remains until its pod terminates.
 //
@@ -24,11 +26,11 @@ func (w *State) volumeReplacementReason(m Member) string {
 	case m.IsLearner || m.Ordinal < 0:
 		return ""
 	case w.pvcDeleted(m.Ordinal) && v.StorageClassDiffers:
-		return ReasonStorageClassDiffers
+		return v1alpha1.ReasonStorageClassDiffers
 	case w.pvcDeleted(m.Ordinal):
-		return ReasonVolumeDeleted
+		return v1alpha1.ReasonVolumeDeleted
 	case op.Type == opReplaceMember && op.MemberOrdinal == m.Ordinal && !m.Responsive && (!ok || v.MemberID == 0) &&
-		(op.Reason == ReasonStorageClassDiffers || op.Reason == ReasonVolumeDeleted):
+		(op.Reason == v1alpha1.ReasonStorageClassDiffers || op.Reason == v1alpha1.ReasonVolumeDeleted):
 		return op.Reason
 	}
 	return ""
@@ -38,7 +40,7 @@ func (w *State) volumeReplacementReason(m Member) string {
 func (w *State) replaceVolume(m Member, reason string) *Decision {
 	p, ok := w.PodsByOrdinal[m.Ordinal]
 	switch {
-	case reason == ReasonVolumeDeleted && w.Spec.Repair.ManualOnly:
+	case reason == v1alpha1.ReasonVolumeDeleted && w.Spec.Repair.ManualOnly:
 		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s", describeMemberFailure(m.Ordinal, reason), manualRepairAdvice)
 	case !ok || !w.pvcDeleted(m.Ordinal):
 		return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), reason, "member %d has stopped and its PVC was deleted; replacing the member", m.Ordinal)
@@ -56,7 +58,7 @@ func (w *State) replaceVolume(m Member, reason string) *Decision {
 // except is left out of the health check; pass -1 to check all members.
 func (w *State) awaitOtherMembersHealthy(m Member, except int) *Decision {
 	if other, ok := w.firstUnhealthyMember(except); ok {
-		return w.waitWithTimeout(opReplaceMember, other.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
+		return w.waitWithTimeout(opReplaceMember, other.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonMemberUnhealthy,
 			"volume replacement is paused because member %d %s", other.Ordinal, w.unhealthyReason(other))
 	}
 	if m.IsLeader {

@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"time"
-)
 
-// ReasonAwaitingKeyspaceBackups is the condition reason while a cluster's deletion waits for the final
-// backups of its keyspaces.
-const ReasonAwaitingKeyspaceBackups = "AwaitingKeyspaceBackups"
+	"metastore.io/metastore/api/v1alpha1"
+)
 
 // keyspaceDeletionGracePeriod is how long a deleted cluster waits for its keyspaces to be deleted too.
 // kubectl, Helm and GitOps tools delete objects one by one, often the cluster first.
@@ -46,26 +44,26 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 	all := slices.Concat(k.DeletingKeyspaces, k.LiveKeyspaces)
 	switch {
 	case k.ListError != "":
-		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.ObjectCreateDeleteTimeout, ReasonAwaitingKeyspaceBackups,
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because the keyspaces that need a final backup cannot be listed: %s; %s", k.ListError, skip)
 	case w.NamespaceDeleting:
-		return waitDecision(opDeleteCluster, -1, w.Now, ReasonNamespaceDeleted,
+		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonNamespaceDeleted,
 			"the namespace is being deleted, so the final backup of %s cannot be taken, and the PVCs are kept; if you need the data, set the reclaim policy "+
 				"of their PersistentVolumes to Retain; then remove spec.keyspaces and set spec.deletionPolicy to Delete to let the deletion continue", formatKeyspaceList(all))
 	case len(w.PodsByOrdinal) == 0 && w.Spec.DeleteVolumesWithCluster: // the cluster is hibernated, or foreground deletion removed its pods
-		return waitDecision(opDeleteCluster, -1, w.Now, ReasonAwaitingKeyspaceBackups,
+		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because no member is running for the final backup of %s; set spec.deletionPolicy to Retain to keep "+
 				"the PVCs, and recreate the cluster to take the backups; %s", formatKeyspaceList(all), skip)
 	case len(w.PodsByOrdinal) == 0: // without pods no backup can be taken, but the PVCs are retained, so no data is lost
 		return nil
 	case len(k.DeletingKeyspaces) > 0:
-		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, ReasonAwaitingKeyspaceBackups,
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"waiting for the final backup of %s before deleting the cluster; %s", formatKeyspaceList(k.DeletingKeyspaces), skip)
 	case w.Now.Before(k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod)):
-		return waitDecision(opDeleteCluster, -1, k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod), ReasonAwaitingKeyspaceBackups,
+		return waitDecision(opDeleteCluster, -1, k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod), v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"waiting briefly in case %s is deleted along with the cluster", formatKeyspaceList(k.LiveKeyspaces))
 	case w.Spec.DeleteVolumesWithCluster:
-		return waitDecision(opDeleteCluster, -1, w.Now, ReasonAwaitingKeyspaceBackups,
+		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because the PVCs hold the data of %s with deletionPolicy BackupThenDelete; delete each such keyspace "+
 				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s", formatKeyspaceList(k.LiveKeyspaces), skip)
 	}

@@ -11,7 +11,7 @@ import "metastore.io/metastore/api/v1alpha1"
 func planVacantOrdinals(w *State) *Decision {
 	highest := w.StatefulSet.Replicas - 1
 	if _, ok := w.memberAt(highest); !ok && highest >= w.Spec.Replicas && highest > 0 {
-		return stepDecision(opScaleIn, highest, applyStatefulSetStep(highest), "MemberRemoved", "member %d was removed from the cluster; deleting its pod", highest)
+		return stepDecision(opScaleIn, highest, applyStatefulSetStep(highest), v1alpha1.ReasonMemberRemoved, "member %d was removed from the cluster; deleting its pod", highest)
 	}
 	for ordinal := range min(w.StatefulSet.Replicas, w.Spec.Replicas) {
 		if _, ok := w.memberAt(ordinal); ok {
@@ -23,7 +23,7 @@ func planVacantOrdinals(w *State) *Decision {
 		if d := w.deletePVCAndPod(ordinal); d != nil {
 			return d
 		}
-		return stepDecision(opReplaceMember, ordinal, w.addLearnerStep(ordinal), "MemberRemoved",
+		return stepDecision(opReplaceMember, ordinal, w.addLearnerStep(ordinal), v1alpha1.ReasonMemberRemoved,
 			"adding a learner at ordinal %d to replace the removed member", ordinal)
 	}
 	return nil
@@ -42,13 +42,13 @@ func (w *State) deletePVCAndPod(ordinal int) *Decision {
 	p, hasPod := w.PodsByOrdinal[ordinal]
 	switch {
 	case hasVolume && !v.Terminating:
-		return stepDecision(opReplaceMember, ordinal, newStep(DeletePVC, ordinal), "MemberRemoved",
+		return stepDecision(opReplaceMember, ordinal, newStep(DeletePVC, ordinal), v1alpha1.ReasonMemberRemoved,
 			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
 	case hasPod && p.Terminating && (p.NodeUnreachable || p.NodeDeleted):
-		return stepDecision(opReplaceMember, ordinal, newStep(ForceDeletePod, ordinal), ReasonNodeLost,
+		return stepDecision(opReplaceMember, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost,
 			"force-deleting pod %d: its member was removed, and it cannot terminate because its node is unreachable", ordinal)
 	case hasVolume && hasPod && !p.Terminating:
-		return stepDecision(opReplaceMember, ordinal, newStep(DeletePod, ordinal), "VolumeGivenUp",
+		return stepDecision(opReplaceMember, ordinal, newStep(DeletePod, ordinal), v1alpha1.ReasonReleasingVolume,
 			"deleting pod %d because its volume is being replaced", ordinal)
 	}
 	return nil
@@ -63,7 +63,7 @@ func planRemovedMemberPVCCleanup(w *State) *Decision {
 		if _, ok := w.memberAt(ordinal); ok || ordinal < w.StatefulSet.Replicas || v.Terminating || v.MemberID == 0 {
 			continue
 		}
-		return stepDecision(opScaleIn, ordinal, newStep(DeletePVC, ordinal), "MemberRemoved",
+		return stepDecision(opScaleIn, ordinal, newStep(DeletePVC, ordinal), v1alpha1.ReasonMemberRemoved,
 			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
 	}
 	return nil
@@ -81,9 +81,9 @@ func planMemberIDRecording(w *State) *Decision {
 		s := newStep(RecordMemberIDOnPVC, m.Ordinal)
 		s.MemberID, s.UsePeerTLS = m.ID, m.UsesPeerTLS
 		if same && v.UsesPeerTLS != m.UsesPeerTLS {
-			return stepDecision(opRollingUpdate, m.Ordinal, s, reasonPeerURLChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
+			return stepDecision(opRollingUpdate, m.Ordinal, s, v1alpha1.ReasonPeerURLChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
 		}
-		return stepDecision(w.learnerOperation(m.Ordinal), m.Ordinal, s, "MemberStarted", "member %d has started; recording its identity on its PVC", m.Ordinal)
+		return stepDecision(w.learnerOperation(m.Ordinal), m.Ordinal, s, v1alpha1.ReasonMemberStarted, "member %d has started; recording its identity on its PVC", m.Ordinal)
 	}
 	return nil
 }
@@ -117,22 +117,22 @@ func (w *State) planLearnerStep(m Member) *Decision {
 	p, hasPod := w.PodsByOrdinal[m.Ordinal]
 	v, hasVolume := w.VolumesByOrdinal[m.Ordinal]
 	if m.Ordinal >= w.Spec.Replicas {
-		return stepDecision(opScaleIn, m.Ordinal, removeMemberStep(m), "NotWanted", "removing learner %d, which is no longer needed", m.Ordinal)
+		return stepDecision(opScaleIn, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonLearnerNotNeeded, "removing learner %d, which is no longer needed", m.Ordinal)
 	}
 	if m.Ordinal >= w.StatefulSet.Replicas {
-		return stepDecision(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), "LearnerAdded", "learner %d was added; starting its pod", m.Ordinal)
+		return stepDecision(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), v1alpha1.ReasonLearnerAdded, "learner %d was added; starting its pod", m.Ordinal)
 	}
 	if hasPod && v.Terminating && !p.Terminating && m.HasStarted {
-		return stepDecision(op, m.Ordinal, removeMemberStep(m), ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", describeMemberFailure(m.Ordinal, ReasonVolumeDeleted))
+		return stepDecision(op, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", describeMemberFailure(m.Ordinal, v1alpha1.ReasonVolumeDeleted))
 	}
 	if hasPod && v.Terminating && !p.Terminating {
-		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), "VolumeGivenUp",
+		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), v1alpha1.ReasonReleasingVolume,
 			"deleting pod %d because its volume is being replaced", m.Ordinal)
 	}
 	// The StatefulSet controller creates a missing PVC only while it creates the pod, so a pod without a PVC
 	// has to be recreated.
 	if hasPod && !hasVolume && !p.Terminating && !m.HasStarted && w.Now.After(p.CreatedAt.Add(w.Limits.MissingPVCGracePeriod)) {
-		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), "VolumeMissing",
+		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), v1alpha1.ReasonVolumeMissing,
 			"pod %d is waiting for a PVC that does not exist; recreating the pod and its PVC", m.Ordinal)
 	}
 	// Promote the learner only if its PVC is annotated with its member ID and is not being deleted. Otherwise
@@ -140,7 +140,7 @@ func (w *State) planLearnerStep(m Member) *Decision {
 	if m.Responsive && m.HasStarted && m.LagEntries <= w.Limits.MaxLagEntries && v.MemberID == m.ID && !w.pvcDeleted(m.Ordinal) {
 		s := newStep(PromoteLearner, m.Ordinal)
 		s.MemberID = m.ID
-		return stepDecision(op, m.Ordinal, s, "CaughtUp", "learner %d has caught up; promoting it to voter", m.Ordinal)
+		return stepDecision(op, m.Ordinal, s, v1alpha1.ReasonLearnerCaughtUp, "learner %d has caught up; promoting it to voter", m.Ordinal)
 	}
 	if reason := dataFailureReason(p, v); reason != "" && !m.Responsive && !v.Terminating {
 		return w.replaceLearner(op, m, reason)
@@ -173,12 +173,12 @@ func (w *State) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
 	p, ok := w.PodsByOrdinal[m.Ordinal]
 	switch {
 	case !ok:
-		return w.waitWithTimeout(op, m.Ordinal, w.Limits.ObjectCreateDeleteTimeout, "PodMissing",
+		return w.waitWithTimeout(op, m.Ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodMissing,
 			"waiting for the StatefulSet controller to create pod %d", m.Ordinal)
 	case p.Terminating:
-		return waitDecision(op, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout), "PodTerminating", "waiting for pod %d to terminate", m.Ordinal)
+		return waitDecision(op, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout), v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", m.Ordinal)
 	case !m.Responsive:
-		return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.statusMessageSuffix())
+		return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.statusMessageSuffix())
 	}
-	return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.LearnerJoinTimeout), "CatchingUp", "waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.LagEntries)
+	return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.LearnerJoinTimeout), v1alpha1.ReasonLearnerCatchingUp, "waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.LagEntries)
 }

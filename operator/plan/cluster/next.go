@@ -1,6 +1,10 @@
 package cluster
 
-import "time"
+import (
+	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
 
 // Next returns the next step for a MetaStoreCluster. It runs the functions in planningStages in priority
 // order and returns the first decision, unless its step would lose data. Some stages are skipped once their
@@ -124,9 +128,9 @@ func planClusterDeletion(w *State) *Decision {
 	case w.Deleting && w.HasFinalizer:
 		return planFinalBackup(w)
 	case w.Deleting && w.Spec.DeleteVolumesWithCluster:
-		return stepDecision(opNone, -1, newStep(NoAction, -1), ReasonDeleting, "deleting the cluster and its volumes")
+		return stepDecision(opNone, -1, newStep(NoAction, -1), v1alpha1.ReasonDeleting, "deleting the cluster and its volumes")
 	case w.Deleting:
-		return stepDecision(opNone, -1, newStep(NoAction, -1), ReasonDeleting, "deleting the cluster; its volumes are retained")
+		return stepDecision(opNone, -1, newStep(NoAction, -1), v1alpha1.ReasonDeleting, "deleting the cluster; its volumes are retained")
 	}
 	return nil
 }
@@ -137,7 +141,7 @@ func haltIfPaused(w *State) *Decision {
 	if !w.Spec.Paused {
 		return nil
 	}
-	return stepDecision(opNone, -1, newStep(NoAction, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
+	return stepDecision(opNone, -1, newStep(NoAction, -1), v1alpha1.ReasonPaused, "reconciliation is paused; the operator makes no changes")
 }
 
 // haltIfSpecInvalid blocks membership changes while the spec is invalid, because the members' configuration
@@ -146,7 +150,7 @@ func haltIfSpecInvalid(w *State) *Decision {
 	if w.SpecError == "" {
 		return nil
 	}
-	return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
+	return w.waitWithTimeout(opReconcileObjects, -1, 0, v1alpha1.ReasonConfigInvalid, "%s", w.SpecError)
 }
 
 // reportUnhealthyMember returns a wait that names the unhealthy member with the lowest ordinal, or nil if all
@@ -156,6 +160,6 @@ func reportUnhealthyMember(w *State) *Decision {
 	if !ok {
 		return nil
 	}
-	return w.waitWithTimeout(opAwaitMemberRecovery, m.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
+	return w.waitWithTimeout(opAwaitMemberRecovery, m.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonMemberUnhealthy,
 		"member %d %s", m.Ordinal, w.unhealthyReason(m))
 }

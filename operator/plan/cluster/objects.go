@@ -9,11 +9,11 @@ func planOwnedObjectUpdates(w *State) *Decision {
 	if len(w.ObjectNamesToApply) > 0 {
 		s := newStep(ApplyObject, -1)
 		s.ObjectName = w.ObjectNamesToApply[0]
-		return stepDecision(opReconcileObjects, -1, s, "ObjectDiffers", "applying %s, which is missing or out of date", s.ObjectName)
+		return stepDecision(opReconcileObjects, -1, s, v1alpha1.ReasonObjectDiffers, "applying %s, which is missing or out of date", s.ObjectName)
 	}
 	if w.ConfigMapDiffers {
 		op, ordinal := w.membershipOperation()
-		return stepDecision(op, ordinal, newStep(ApplyMemberConfigMap, -1), "SettingsDiffer",
+		return stepDecision(op, ordinal, newStep(ApplyMemberConfigMap, -1), v1alpha1.ReasonSettingsDiffer,
 			"updating the members' startup configuration to match the membership and the spec")
 	}
 	return nil
@@ -26,18 +26,18 @@ func planStatefulSet(w *State) *Decision {
 	case w.StatefulSet == nil:
 		return w.createStatefulSet()
 	case w.StatefulSet.Terminating:
-		return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, "SetTerminating",
+		return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonStatefulSetTerminating,
 			"waiting for the terminating StatefulSet to disappear before recreating it")
 	}
 	if need := w.neededReplicas(); need > w.StatefulSet.Replicas && !w.Spec.Hibernated && !w.memberStoppedForRemoval(need-1) {
-		return stepDecision(opReconcileObjects, need-1, applyStatefulSetStep(need), "SetTooSmall",
+		return stepDecision(opReconcileObjects, need-1, applyStatefulSetStep(need), v1alpha1.ReasonStatefulSetTooSmall,
 			"scaling up the StatefulSet: it has %d replicas, but member %d exists", w.StatefulSet.Replicas, need-1)
 	}
 	if w.StatefulSet.DiffersFromSpec {
-		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(w.StatefulSet.Replicas), "SpecChanged", "updating the pod template to match the spec")
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(w.StatefulSet.Replicas), v1alpha1.ReasonSpecChanged, "updating the pod template to match the spec")
 	}
 	if !w.StatefulSet.GenerationObserved {
-		return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, "SetNotObserved",
+		return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonStatefulSetNotObserved,
 			"waiting for the StatefulSet controller to observe the latest spec")
 	}
 	return nil
@@ -72,13 +72,13 @@ func (w *State) createStatefulSet() *Decision {
 	}
 	n := 1
 	if w.Spec.Hibernated {
-		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(0), "SetMissing", "creating the missing StatefulSet with no replicas because the cluster is hibernated")
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(0), v1alpha1.ReasonStatefulSetMissing, "creating the missing StatefulSet with no replicas because the cluster is hibernated")
 	}
 	if w.Bootstrapped {
 		n = w.inferredReplicas()
-		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(n), "SetMissing", "recreating the missing StatefulSet with %d replicas, one per existing member", n)
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(n), v1alpha1.ReasonStatefulSetMissing, "recreating the missing StatefulSet with %d replicas, one per existing member", n)
 	}
-	return stepDecision(opBootstrap, 0, applyStatefulSetStep(n), "SeedMissing", "bootstrapping the cluster with its first member")
+	return stepDecision(opBootstrap, 0, applyStatefulSetStep(n), v1alpha1.ReasonBootstrapping, "bootstrapping the cluster with its first member")
 }
 
 // neededReplicas returns the number of StatefulSet replicas needed to give every known member a pod, and 1
@@ -122,19 +122,19 @@ func planVolumeExpansion(w *State, blocked *[]SpecProblem) *stageResult {
 		if v.Expandable {
 			s := newStep(ExpandPVC, ordinal)
 			s.VolumeSizeBytes = w.Spec.VolumeSizeBytes
-			return &stageResult{Decision: *stepDecision(opGrowStorage, ordinal, s, "VolumeTooSmall",
+			return &stageResult{Decision: *stepDecision(opGrowStorage, ordinal, s, v1alpha1.ReasonVolumeTooSmall,
 				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestedBytes, w.Spec.VolumeSizeBytes)}
 		}
 		stuck = stuck || !v.StorageClassDiffers // a volume with the wrong storage class will be replaced, so it need not be expanded
 	}
 	if stuck {
-		*blocked = append(*blocked, SpecProblem{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
+		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
 			"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
 			"supports it, or migrate to another class (spec.storage.storageClassName)"})
 		return nil
 	}
 	if w.StatefulSet.ClaimTemplateDiffers && !w.createStatefulSet().IsWaiting() {
-		return &stageResult{Decision: *stepDecision(opGrowStorage, -1, newStep(DeleteStatefulSetKeepPods, -1), "ClaimTemplateDiffers",
+		return &stageResult{Decision: *stepDecision(opGrowStorage, -1, newStep(DeleteStatefulSetKeepPods, -1), v1alpha1.ReasonClaimTemplateDiffers,
 			"recreating the StatefulSet to update the size and storage class of its volume claim template; its pods keep running")}
 	}
 	if d := w.expandFullVolumes(); d != nil {
@@ -148,7 +148,7 @@ func (w *State) expandFullVolumes() *Decision {
 	next := w.nextAutoGrowBytes()
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if next > 0 && w.PodsByOrdinal[ordinal].ExitCode == ExitCodeVolumeFull && !w.PodsByOrdinal[ordinal].Ready {
-			return w.expandVolumesTo(ordinal, next, ReasonVolumeFull)
+			return w.expandVolumesTo(ordinal, next, v1alpha1.ReasonVolumeFull)
 		}
 	}
 	return nil

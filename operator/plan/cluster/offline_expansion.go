@@ -3,6 +3,8 @@ package cluster
 import (
 	"maps"
 	"slices"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 // Some CSI drivers support only offline expansion, but the StatefulSet controller recreates a pod as soon as
@@ -18,9 +20,9 @@ func planPodFinalizerRemoval(w *State) *Decision {
 		switch {
 		case !p.HasExpansionFinalizer || !w.Deleting && w.podHoldsLastDataCopy(ordinal):
 		case w.Deleting || p.PendingRestartReason != RestartForOfflineExpansion:
-			return stepDecision(opGrowStorage, ordinal, newStep(RemovePodFinalizer, ordinal), "MayUseVolume", "releasing the pod of member %d so that it can use its volume again", ordinal)
+			return stepDecision(opGrowStorage, ordinal, newStep(RemovePodFinalizer, ordinal), v1alpha1.ReasonReleasingPod, "releasing the pod of member %d so that it can use its volume again", ordinal)
 		case p.Terminating && !w.Now.Before(p.TerminatingSince.Add(w.Limits.OfflineExpansionTimeout)):
-			return stepDecision(opGrowStorage, ordinal, newStep(MarkVolumeExpansionFailed, ordinal), "VolumeDidNotGrow",
+			return stepDecision(opGrowStorage, ordinal, newStep(MarkVolumeExpansionFailed, ordinal), v1alpha1.ReasonVolumeExpansionTimedOut,
 				"offline expansion of the volume of member %d did not finish within %s", ordinal, w.Limits.OfflineExpansionTimeout)
 		}
 	}

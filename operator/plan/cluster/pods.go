@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 func sortedOrdinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
@@ -95,7 +97,7 @@ func (w *State) isPodOutdated(p Pod) bool {
 func planPodsOnDeletedNodes(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if p := w.PodsByOrdinal[ordinal]; p.NodeDeleted && !p.Ready && !w.podHoldsLastDataCopy(ordinal) {
-			return stepDecision(opAwaitMemberRecovery, ordinal, newStep(ForceDeletePod, ordinal), ReasonNodeLost,
+			return stepDecision(opAwaitMemberRecovery, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost,
 				"force-deleting pod %d because its node no longer exists", ordinal)
 		}
 	}
@@ -151,7 +153,7 @@ func planBrokenPodReplacement(w *State) *Decision {
 		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsivePodGracePeriod)) || w.shouldKeepOldPod(p) {
 			continue
 		}
-		return stepDecision(opRollingUpdate, ordinal, w.deletePodStep(ordinal), "BrokenRevision", "replacing pod %d, which %s and is not working", ordinal, w.restartReason(ordinal))
+		return stepDecision(opRollingUpdate, ordinal, w.deletePodStep(ordinal), v1alpha1.ReasonBrokenRevision, "replacing pod %d, which %s and is not working", ordinal, w.restartReason(ordinal))
 	}
 	return nil
 }

@@ -1,8 +1,6 @@
 package cluster
 
-// ReasonChangePostponed is the condition reason while the members temporarily reject a change, such as adding
-// a member, and the operator keeps retrying it.
-const ReasonChangePostponed = "ChangePostponed"
+import "metastore.io/metastore/api/v1alpha1"
 
 // PostponeRejectedStep turns a step that the cluster has temporarily rejected into a decision to wait. Such
 // rejections are routine: like etcd, the cluster rejects a new member for a few seconds after another one has
@@ -13,7 +11,7 @@ func (w *State) PostponeRejectedStep(d Decision, rejection string) Decision {
 	if d.Step.Action == PromoteLearner { // promotion fails until the learner has caught up in every Raft group, so wait longer
 		limit = w.Limits.LearnerJoinTimeout
 	}
-	postponed := w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, ReasonChangePostponed,
+	postponed := w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, v1alpha1.ReasonChangePostponed,
 		"%s; waiting for the members to accept the change (%s)", d.Message, rejection)
 	postponed.SpecProblems = d.SpecProblems
 	return *postponed

@@ -1,12 +1,14 @@
 package cluster
 
+import "metastore.io/metastore/api/v1alpha1"
+
 // haltOnNameConflicts stops reconciliation if the name of an object that the cluster needs is taken by an
 // object that the operator does not own.
 func haltOnNameConflicts(w *State) *Decision {
 	if w.NameConflictMessage == "" {
 		return nil
 	}
-	return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonObjectNameConflict, "%s", w.NameConflictMessage)
+	return w.waitWithTimeout(opReconcileObjects, -1, 0, v1alpha1.ReasonObjectNameConflict, "%s", w.NameConflictMessage)
 }
 
 // awaitPreviousClusterCleanup waits until Kubernetes has garbage collected the objects of a deleted cluster
@@ -16,7 +18,7 @@ func awaitPreviousClusterCleanup(w *State) *Decision {
 	if w.PreviousClusterObjectName == "" {
 		return nil
 	}
-	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, "EarlierCluster",
+	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonAwaitingPreviousCluster,
 		"waiting for Kubernetes to delete %s, which belongs to a previous cluster with the same name", w.PreviousClusterObjectName)
 }
 
@@ -25,21 +27,21 @@ func awaitPreviousClusterCleanup(w *State) *Decision {
 func reportPodAndPVCProblems(w *State, blocked *[]SpecProblem) *stageResult {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		if v := w.VolumesByOrdinal[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {
-			*blocked = append(*blocked, SpecProblem{Reason: ReasonStorageClassMissing, Message: v.StorageClassError, IsLikelyRootCause: true})
+			*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonStorageClassMissing, Message: v.StorageClassError, IsLikelyRootCause: true})
 			break // report it only once, because all PVCs request the same storage class
 		}
 	}
 	if w.StatefulSet != nil && w.StatefulSet.PodCreateError != "" {
-		*blocked = append(*blocked, SpecProblem{Reason: ReasonPodCreateRejected, Message: w.StatefulSet.PodCreateError, IsLikelyRootCause: true})
+		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonPodCreateRejected, Message: w.StatefulSet.PodCreateError, IsLikelyRootCause: true})
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if p := w.PodsByOrdinal[ordinal]; p.StartError != "" && !p.Terminating {
-			*blocked = append(*blocked, SpecProblem{Reason: ReasonPodCannotStart, Message: p.StartError, IsLikelyRootCause: true})
+			*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonPodCannotStart, Message: p.StartError, IsLikelyRootCause: true})
 			break
 		}
 	}
 	for _, message := range w.ObjectConflictMessages {
-		*blocked = append(*blocked, SpecProblem{Reason: ReasonObjectUpdateConflict, Message: message})
+		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonObjectUpdateConflict, Message: message})
 	}
 	return nil
 }

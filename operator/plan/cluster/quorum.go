@@ -1,6 +1,10 @@
 package cluster
 
-import "time"
+import (
+	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
 
 // AnnotationClusterID is the PVC annotation with the ID of the cluster whose data the volume holds.
 const AnnotationClusterID = "metastore.io/cluster-id"
@@ -12,7 +16,7 @@ func awaitQuorum(w *State) *Decision {
 		return nil
 	}
 	if w.ClusterIDMismatchDetected {
-		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, ReasonClusterIDMismatch,
+		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, v1alpha1.ReasonClusterIDMismatch,
 			"no changes are made because the responding members belong to cluster %x, but the volumes belong to a different cluster; "+
 				"check what the members' DNS names resolve to, or remove the annotation %s from the PVCs if you replaced the data yourself", w.ClusterID, AnnotationClusterID)
 	}
@@ -37,10 +41,10 @@ func awaitQuorum(w *State) *Decision {
 		return d
 	}
 	if ready >= quorumSize(max(1, len(ordinals))) {
-		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, ReasonMembersUnreachable,
+		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, v1alpha1.ReasonMembersUnreachable,
 			"%d pods are ready, but the operator cannot reach any member, so no changes are made; check that the operator can connect to the client port", ready)
 	}
-	return w.waitWithTimeout(opAwaitQuorum, -1, w.Limits.MemberStartTimeout, ReasonQuorumLost,
+	return w.waitWithTimeout(opAwaitQuorum, -1, w.Limits.MemberStartTimeout, v1alpha1.ReasonQuorumLost,
 		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas, w.staleRecoveryApprovalHint())
 }
 
@@ -48,7 +52,7 @@ func awaitQuorum(w *State) *Decision {
 func (w *State) awaitFirstMember() *Decision {
 	p, ok := w.PodsByOrdinal[0]
 	if !ok {
-		return w.waitWithTimeout(opBootstrap, 0, w.Limits.ObjectCreateDeleteTimeout, "PodMissing",
+		return w.waitWithTimeout(opBootstrap, 0, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodMissing,
 			"waiting for the StatefulSet controller to create pod 0")
 	}
 	if cause := dataFailureReason(p, w.VolumesByOrdinal[0]); cause != "" {
@@ -58,7 +62,7 @@ func (w *State) awaitFirstMember() *Decision {
 	if cause := startFailureReason(p); cause != "" {
 		return w.waitWithTimeout(opBootstrap, 0, w.Limits.MemberStartTimeout, cause, "%s", describeMemberFailure(0, cause))
 	}
-	return waitDecision(opBootstrap, 0, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting,
+	return waitDecision(opBootstrap, 0, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting,
 		"the first member is starting%s", p.statusMessageSuffix())
 }
 
@@ -79,7 +83,7 @@ func (p Pod) statusMessageSuffix() string {
 func reportUnmanagedMembers(w *State, blocked *[]SpecProblem) *stageResult {
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {
-			*blocked = append(*blocked, SpecProblem{Reason: ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
+			*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
 				"any of its pods; remove it with etcdctl member remove if it is not needed"})
 			break
 		}

@@ -58,7 +58,7 @@ func RecoveryCandidates(w State) []RecoveryCandidate {
 		case !ok:
 			c.MemberLostReason = dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal])
 		case w.pvcDeleted(ordinal):
-			c.MemberLostReason = ReasonVolumeDeleted
+			c.MemberLostReason = v1alpha1.ReasonVolumeDeleted
 		}
 		out = append(out, c)
 	}
@@ -197,7 +197,7 @@ func (w *State) beginQuorumRecovery() *Decision {
 	}
 	survivor, behind, ok := bestRecoveryCandidate(all)
 	if !ok {
-		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
+		return w.waitWithTimeout(opAwaitQuorum, -1, 0, v1alpha1.ReasonQuorumLost,
 			"%d of %d members are lost and none of the others responds, so there is no member to recover from; restore a backup", lost, members)
 	}
 	summary := fmt.Sprintf("member %d is the most up-to-date of the %d responding members (%d in total), with its log ending at term %d, index %d",
@@ -212,7 +212,7 @@ func (w *State) beginQuorumRecovery() *Decision {
 	// Even with automatic quorum recovery enabled, require the user's approval unless one surviving member is
 	// known to have the newest writes of every Raft group.
 	if !w.QuorumRecoveryApproved && (!w.Spec.Repair.AutoRecoverQuorum || len(behind)+len(unreported) > 0) {
-		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
+		return w.waitWithTimeout(opAwaitQuorum, -1, 0, v1alpha1.ReasonQuorumLost,
 			"quorum is permanently lost because %d of %d members have lost their data; %s; to force a new cluster from it, set the "+
 				"cluster's annotation %s to %s, or restore a backup",
 			lost, members, summary, v1alpha1.AnnotationRecoverQuorum, w.NextRecoveryApprovalValue)
@@ -221,12 +221,12 @@ func (w *State) beginQuorumRecovery() *Decision {
 	if w.QuorumRecoveryApproved {
 		grace = w.Limits.RepairGracePeriod
 	}
-	if until := w.waitStartTime(opRecoverQuorum, -1, ReasonQuorumLost).Add(w.repairGracePeriodOrDefault(grace)); w.Now.Before(until) {
-		return waitDecision(opRecoverQuorum, -1, until, ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", summary)
+	if until := w.waitStartTime(opRecoverQuorum, -1, v1alpha1.ReasonQuorumLost).Add(w.repairGracePeriodOrDefault(grace)); w.Now.Before(until) {
+		return waitDecision(opRecoverQuorum, -1, until, v1alpha1.ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", summary)
 	}
 	s := newStep(StartQuorumRecovery, survivor.Ordinal)
 	s.MemberID = survivor.MemberID
-	return stepDecision(opRecoverQuorum, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
+	return stepDecision(opRecoverQuorum, survivor.Ordinal, s, v1alpha1.ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
 }
 
 // staleRecoveryApprovalHint returns a suffix for a status message if the value of the recover-quorum
@@ -253,18 +253,18 @@ func planQuorumRecovery(w *State) *Decision {
 	end := newStep(EndQuorumRecovery, ordinal)
 	switch {
 	case w.MembershipKnown && w.quorumIsStable():
-		return stepDecision(opRecoverQuorum, ordinal, end, "QuorumServes", "quorum is available; the recovery is complete")
+		return stepDecision(opRecoverQuorum, ordinal, end, v1alpha1.ReasonQuorumAvailable, "quorum is available; the recovery is complete")
 	case w.VolumesByOrdinal[ordinal].Terminating || dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal]) != "":
-		return stepDecision(opRecoverQuorum, ordinal, end, "SurvivorLost", "member %d has also lost its data; choosing another member to recover from", ordinal)
+		return stepDecision(opRecoverQuorum, ordinal, end, v1alpha1.ReasonSurvivorLost, "member %d has also lost its data; choosing another member to recover from", ordinal)
 	case w.SpecError != "":
 		return haltIfSpecInvalid(w)
 	case w.RecoveryIDInConfigMap == w.ActiveRecovery.ID:
 		return w.startSurvivingMember(ordinal)
 	}
-	if d := w.stopAllPods(opRecoverQuorum, ReasonQuorumLost, "before forcing a new cluster"); d != nil {
+	if d := w.stopAllPods(opRecoverQuorum, v1alpha1.ReasonQuorumLost, "before forcing a new cluster"); d != nil {
 		return d
 	}
-	return stepDecision(opRecoverQuorum, ordinal, newStep(ApplyMemberConfigMap, -1), "PodsGone", "all pods have stopped; configuring member %d to force a new cluster", ordinal)
+	return stepDecision(opRecoverQuorum, ordinal, newStep(ApplyMemberConfigMap, -1), v1alpha1.ReasonPodsStopped, "all pods have stopped; configuring member %d to force a new cluster", ordinal)
 }
 
 // quorumIsStable reports whether a majority of the voters is responding. A voter is not counted if its PVC is
@@ -289,7 +289,7 @@ func (w *State) removeRecoveryApproval() *Decision {
 	if !w.QuorumRecoveryApproved || !w.MembershipKnown {
 		return nil
 	}
-	return stepDecision(opRecoverQuorum, -1, newStep(RemoveRecoveryApproval, -1), "QuorumServes", "quorum is available; removing the annotation that "+
+	return stepDecision(opRecoverQuorum, -1, newStep(RemoveRecoveryApproval, -1), v1alpha1.ReasonQuorumAvailable, "quorum is available; removing the annotation that "+
 		"approves forcing a new cluster")
 }
 
@@ -305,7 +305,7 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 		p := w.PodsByOrdinal[ordinal]
 		switch {
 		case p.NodeDeleted || p.Terminating && p.NodeUnreachable:
-			return stepDecision(op, ordinal, newStep(ForceDeletePod, ordinal), ReasonNodeLost, "force-deleting pod %d because its node is lost", ordinal)
+			return stepDecision(op, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost, "force-deleting pod %d because its node is lost", ordinal)
 		case !p.Terminating && w.StatefulSet == nil:
 			return stepDecision(op, ordinal, newStep(DeletePod, ordinal), reason, "stopping pod %d %s", ordinal, purpose)
 		}
@@ -313,25 +313,25 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 	if len(ordinals) == 0 {
 		return nil
 	}
-	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectCreateDeleteTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
+	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", ordinals[0])
 }
 
 // startSurvivingMember starts the member that forces the new cluster, and waits for it to serve. If its pod
 // runs for a while without serving, the pod is restarted, because it may have started with a stale ConfigMap.
 func (w *State) startSurvivingMember(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
-		return stepDecision(opRecoverQuorum, ordinal, applyStatefulSetStep(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
+		return stepDecision(opRecoverQuorum, ordinal, applyStatefulSetStep(ordinal+1), v1alpha1.ReasonForcingNewCluster, "forcing a new cluster from member %d", ordinal)
 	}
 	p, ok := w.PodsByOrdinal[ordinal]
 	_, responsive := w.SurvivorsByOrdinal[ordinal]
 	switch {
 	case !ok:
-		return w.waitWithTimeout(opRecoverQuorum, ordinal, w.Limits.ObjectCreateDeleteTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", ordinal)
+		return w.waitWithTimeout(opRecoverQuorum, ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodMissing, "waiting for the StatefulSet controller to create pod %d", ordinal)
 	case responsive && !p.Terminating && w.Now.After(p.ReadyChangedAt.Add(w.Limits.ConfigMapSyncDelay)):
-		return stepDecision(opRecoverQuorum, ordinal, newStep(DeletePod, ordinal), "NotForced", "restarting member %d, which is not serving because "+
+		return stepDecision(opRecoverQuorum, ordinal, newStep(DeletePod, ordinal), v1alpha1.ReasonSurvivorConfigStale, "restarting member %d, which is not serving because "+
 			"it started with a stale configuration", ordinal)
 	}
-	return waitDecision(opRecoverQuorum, ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusMessageSuffix())
+	return waitDecision(opRecoverQuorum, ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusMessageSuffix())
 }
 
 // repairGracePeriodOrDefault returns the repair grace period from the spec, or fallback if the spec sets none.

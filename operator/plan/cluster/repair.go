@@ -3,21 +3,23 @@ package cluster
 import (
 	"fmt"
 	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 // dataFailureReason returns the reason why a member can never serve again with its current data, or "" if
 // there is no evidence of that.
 func dataFailureReason(p Pod, v Volume) string {
 	if v.PersistentVolumeLost || v.NodeDeleted {
-		return ReasonVolumeLost
+		return v1alpha1.ReasonVolumeLost
 	}
 	switch p.ExitCode {
 	case exitCodeDataDirEmpty:
-		return ReasonDataDirEmpty
+		return v1alpha1.ReasonDataDirEmpty
 	case exitCodeDataDirMismatch, exitCodeMemberRemoved:
-		return ReasonDataDirMismatch
+		return v1alpha1.ReasonDataDirMismatch
 	case exitCodeDataCorrupt:
-		return ReasonDataCorrupt
+		return v1alpha1.ReasonDataCorrupt
 	}
 	return ""
 }
@@ -28,28 +30,28 @@ func dataFailureReason(p Pod, v Volume) string {
 func startFailureReason(p Pod) string {
 	switch p.ExitCode {
 	case exitCodeDataFormatTooNew:
-		return ReasonDataFormatTooNew
+		return v1alpha1.ReasonDataFormatTooNew
 	case exitCodeDataDirLocked:
-		return ReasonDataDirLocked
+		return v1alpha1.ReasonDataDirLocked
 	case ExitCodeVolumeFull:
-		return ReasonVolumeFull
+		return v1alpha1.ReasonVolumeFull
 	}
 	return ""
 }
 
 func describeMemberFailure(ordinal int, reason string) string {
 	format := map[string]string{
-		ReasonVolumeLost:          "the volume of member %d is lost",
-		ReasonDataDirEmpty:        "member %d found its data directory empty although it had started before",
-		ReasonDataDirMismatch:     "member %d found data that does not belong to it",
-		ReasonDataCorrupt:         "member %d found its data to be corrupt",
-		ReasonDataFormatTooNew:    "member %d found data written by a newer version; set the version back to the newer one",
-		ReasonDataDirLocked:       "the data directory of member %d is locked by another process",
-		ReasonMemberStarting:      "member %d is starting",
-		ReasonVolumeFull:          "the volume of member %d is full; increase spec.storage.size",
-		ReasonNodeLost:            "the node of member %d is unreachable",
-		ReasonStorageClassDiffers: "the PVC of member %d was deleted because its storage class differs from the spec",
-		ReasonVolumeDeleted:       "the PVC of member %d was deleted",
+		v1alpha1.ReasonVolumeLost:          "the volume of member %d is lost",
+		v1alpha1.ReasonDataDirEmpty:        "member %d found its data directory empty although it had started before",
+		v1alpha1.ReasonDataDirMismatch:     "member %d found data that does not belong to it",
+		v1alpha1.ReasonDataCorrupt:         "member %d found its data to be corrupt",
+		v1alpha1.ReasonDataFormatTooNew:    "member %d found data written by a newer version; set the version back to the newer one",
+		v1alpha1.ReasonDataDirLocked:       "the data directory of member %d is locked by another process",
+		v1alpha1.ReasonMemberStarting:      "member %d is starting",
+		v1alpha1.ReasonVolumeFull:          "the volume of member %d is full; increase spec.storage.size",
+		v1alpha1.ReasonNodeLost:            "the node of member %d is unreachable",
+		v1alpha1.ReasonStorageClassDiffers: "the PVC of member %d was deleted because its storage class differs from the spec",
+		v1alpha1.ReasonVolumeDeleted:       "the PVC of member %d was deleted",
 	}[reason]
 	return fmt.Sprintf(format, ordinal)
 }
@@ -71,10 +73,10 @@ func planVoterReplacement(w *State) *Decision {
 			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.MemberStartTimeout), reason, "%s", describeMemberFailure(m.Ordinal, reason))
 		}
 		if p.NodeUnreachable && w.Spec.Repair.ReplaceOnLostNode {
-			return w.replaceVoter(m, ReasonNodeLost)
+			return w.replaceVoter(m, v1alpha1.ReasonNodeLost)
 		}
 		if p.Terminating && p.NodeUnreachable {
-			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.TerminatingSince.Add(w.Limits.MemberStartTimeout), ReasonNodeLost,
+			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.TerminatingSince.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonNodeLost,
 				"pod %d cannot terminate because its node is unreachable; bring the node back, or delete its Node object if it is permanently gone", m.Ordinal)
 		}
 	}
@@ -108,7 +110,7 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 const manualRepairAdvice = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
 
 func (w *State) repairGracePeriodForReason(reason string) time.Duration {
-	if reason == ReasonNodeLost {
+	if reason == v1alpha1.ReasonNodeLost {
 		return w.repairGracePeriodOrDefault(w.Limits.NodeOrQuorumLossGracePeriod)
 	}
 	return w.repairGracePeriodOrDefault(w.Limits.RepairGracePeriod)

@@ -1,5 +1,7 @@
 package cluster
 
+import "metastore.io/metastore/api/v1alpha1"
+
 // planScaling adds or removes one member. The cluster scales up only while all members are healthy, and
 // scales down from the highest ordinal. The member being removed need not be healthy, because removing a dead
 // voter never endangers quorum.
@@ -28,16 +30,16 @@ func (w *State) scaleOut(ordinal int) *Decision {
 		return nil // the ordinal is still taken by a member, or by a volume with another cluster's data
 	}
 	if m, ok := w.firstUnhealthyMember(-1); ok {
-		return w.waitWithTimeout(opScaleOut, m.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
+		return w.waitWithTimeout(opScaleOut, m.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonMemberUnhealthy,
 			"scale-up is paused because member %d %s", m.Ordinal, w.unhealthyReason(m))
 	}
-	return stepDecision(opScaleOut, ordinal, w.addLearnerStep(ordinal), "ReplicasDiffer",
+	return stepDecision(opScaleOut, ordinal, w.addLearnerStep(ordinal), v1alpha1.ReasonReplicasDiffer,
 		"scaling up from %d to %d members; adding a learner", len(w.Members), w.Spec.Replicas)
 }
 
 func (w *State) scaleIn(highest Member) *Decision {
 	if m, ok := w.firstUnhealthyMember(highest.Ordinal); ok && (w.survivesScaleDown(m) || !w.canRemoveMember(highest)) {
-		return w.waitWithTimeout(opScaleIn, m.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
+		return w.waitWithTimeout(opScaleIn, m.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonMemberUnhealthy,
 			"scale-down is paused because member %d %s", m.Ordinal, w.unhealthyReason(m))
 	}
 	if highest.IsLeader {
@@ -48,7 +50,7 @@ func (w *State) scaleIn(highest Member) *Decision {
 	if d := w.stopMemberBeforeRemoval(highest); d != nil {
 		return d
 	}
-	return stepDecision(opScaleIn, highest.Ordinal, removeMemberStep(highest), "ReplicasDiffer", "scaling down from %d to %d members; removing the member with the highest ordinal", len(w.Members), w.Spec.Replicas)
+	return stepDecision(opScaleIn, highest.Ordinal, removeMemberStep(highest), v1alpha1.ReasonReplicasDiffer, "scaling down from %d to %d members; removing the member with the highest ordinal", len(w.Members), w.Spec.Replicas)
 }
 
 // survivesScaleDown reports whether m remains a member after the scale-down, because its ordinal is below the
@@ -74,12 +76,12 @@ func (w *State) stopMemberBeforeRemoval(highest Member) *Decision {
 	case len(w.Members) < 3, w.unhealthyReason(highest) == "" && healthy < quorumSize(all):
 		return nil
 	case highest.Ordinal < w.StatefulSet.Replicas && w.unhealthyReason(highest) == "":
-		return stepDecision(opScaleIn, highest.Ordinal, applyStatefulSetStep(highest.Ordinal), "ReplicasDiffer",
+		return stepDecision(opScaleIn, highest.Ordinal, applyStatefulSetStep(highest.Ordinal), v1alpha1.ReasonReplicasDiffer,
 			"scaling down from %d to %d members; stopping the member with the highest ordinal before removing it", len(w.Members), w.Spec.Replicas)
 	case highest.Ordinal < w.StatefulSet.Replicas || !ok || p.NodeUnreachable:
 		return nil
 	}
-	d := w.waitWithTimeout(opScaleIn, highest.Ordinal, w.Limits.ObjectCreateDeleteTimeout, "PodTerminating", "waiting for pod %d to terminate", highest.Ordinal)
+	d := w.waitWithTimeout(opScaleIn, highest.Ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", highest.Ordinal)
 	if d.IsWaitOverdue(w.Now) {
 		return nil
 	}

@@ -1,5 +1,7 @@
 package cluster
 
+import "metastore.io/metastore/api/v1alpha1"
+
 // planStorageClassChange migrates members to the storage class in the spec, one at a time and the leader
 // last. The volume claim template already has the new class when this stage runs. The stage only deletes the
 // PVC; planDeletedPVCReplacement does the rest.
@@ -18,13 +20,13 @@ func planStorageClassChange(w *State, blocked *[]SpecProblem) *stageResult {
 	case next == nil:
 		return nil
 	case w.StorageClassError != "":
-		*blocked = append(*blocked, SpecProblem{Reason: ReasonStorageClassMissing, Message: w.StorageClassError})
+		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonStorageClassMissing, Message: w.StorageClassError})
 		return nil
 	}
 	if d := w.awaitOtherMembersHealthy(*next, -1); d != nil {
 		return &stageResult{Decision: *d}
 	}
-	return &stageResult{Decision: *stepDecision(opReplaceMember, next.Ordinal, newStep(DeletePVC, next.Ordinal), ReasonStorageClassDiffers,
+	return &stageResult{Decision: *stepDecision(opReplaceMember, next.Ordinal, newStep(DeletePVC, next.Ordinal), v1alpha1.ReasonStorageClassDiffers,
 		"replacing member %d because the storage class of its volume differs from the spec", next.Ordinal)}
 }
 
@@ -41,10 +43,10 @@ func planUnboundPVCDeletion(w *State) *Decision {
 		case !v.Unbound || v.MemberID != 0:
 			continue
 		case v.StorageClassDiffers && !v.Terminating:
-			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePVC, ordinal), ReasonStorageClassDiffers,
+			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePVC, ordinal), v1alpha1.ReasonStorageClassDiffers,
 				"recreating the unbound PVC of ordinal %d because its storage class differs from the spec", ordinal)
 		case v.Terminating && hasPod && !p.Terminating && !p.Running:
-			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePod, ordinal), "VolumeGivenUp", "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
+			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePod, ordinal), v1alpha1.ReasonReleasingVolume, "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
 		}
 	}
 	return nil

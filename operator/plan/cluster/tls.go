@@ -100,7 +100,7 @@ func (w *State) haltIfVolumesNeedPeerTLS() *Decision {
 	}
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		if v := w.VolumesByOrdinal[ordinal]; v.MemberID != 0 && v.UsesPeerTLS && !v.Terminating {
-			return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonPeerTLSNeeded,
+			return w.waitWithTimeout(opReconcileObjects, -1, 0, v1alpha1.ReasonPeerTLSNeeded,
 				"members on the existing volumes, such as member %d, use peer TLS; set spec.tls.peer to mode Permissive with a source, "+
 					"and disable TLS once they are serving", ordinal)
 		}
@@ -158,13 +158,6 @@ func wantPeerTLS(w *State) bool {
 	return !desired
 }
 
-// Status reasons for the two steps of a peer URL change: updating the URL, and recording it on the member's
-// PVC.
-const (
-	reasonPeerURLDiffers = "PeerURLDiffers"
-	reasonPeerURLChanged = "PeerURLChanged"
-)
-
 // planPeerURLSchemeChange changes the scheme of the members' peer URLs one at a time. Each change waits until
 // the previous member has shown that it still has a leader, so that broken certificates isolate only one
 // member instead of all.
@@ -175,16 +168,16 @@ func planPeerURLSchemeChange(w *State) *Decision {
 	case next == nil:
 		return nil
 	case leaderless != nil:
-		return w.waitWithTimeout(opRollingUpdate, leaderless.Ordinal, w.Limits.MemberStartTimeout, "PeerURLRefused",
+		return w.waitWithTimeout(opRollingUpdate, leaderless.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonPeerURLRefused,
 			"member %d has had no leader since its peer URL was changed; check its log for TLS handshake errors; the other members keep their URLs", leaderless.Ordinal)
 	}
-	if last := w.CurrentOperation; last.Type == opRollingUpdate && (last.Reason == reasonPeerURLDiffers || last.Reason == reasonPeerURLChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLChangeInterval)) {
+	if last := w.CurrentOperation; last.Type == opRollingUpdate && (last.Reason == v1alpha1.ReasonPeerURLDiffers || last.Reason == v1alpha1.ReasonPeerURLChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLChangeInterval)) {
 		return waitDecision(opRollingUpdate, last.MemberOrdinal, last.StartedAt.Add(w.Limits.PeerURLChangeInterval), last.Reason, "verifying the new peer URL of member %d", last.MemberOrdinal)
 	}
 	s := newStep(UpdatePeerURL, next.Ordinal)
 	s.MemberID, s.UsePeerTLS = next.ID, tls
 	scheme := map[bool]string{true: "https", false: "http"}[tls]
-	return stepDecision(opRollingUpdate, next.Ordinal, s, reasonPeerURLDiffers, "all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
+	return stepDecision(opRollingUpdate, next.Ordinal, s, v1alpha1.ReasonPeerURLDiffers, "all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
 }
 
 // planPeerURLCorrection corrects peer URLs that do not point to their member's pod, because they were edited
@@ -216,7 +209,7 @@ func (w *State) nextPeerURLToChange(tls bool) (next, leaderless *Member) {
 // stages, which continue with the existing certificates.
 func reportCertificateProblems(w *State, blocked *[]SpecProblem) *stageResult {
 	if w.TLS.CertificateProblem != "" {
-		*blocked = append(*blocked, SpecProblem{Reason: ReasonCertificatesMissing, Message: w.TLS.CertificateProblem, GracePeriodEnd: w.TLS.CertIssuanceDeadline})
+		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonCertificatesMissing, Message: w.TLS.CertificateProblem, GracePeriodEnd: w.TLS.CertIssuanceDeadline})
 	}
 	return nil
 }
@@ -229,9 +222,9 @@ func (w *State) awaitCertificates() *Decision {
 	case !missing:
 		return nil
 	case !w.TLS.CertIssuanceDeadline.IsZero():
-		return waitDecision(opReconcileObjects, -1, w.TLS.CertIssuanceDeadline, ReasonCertificatesMissing, "%s", w.TLS.CertificateProblem)
+		return waitDecision(opReconcileObjects, -1, w.TLS.CertIssuanceDeadline, v1alpha1.ReasonCertificatesMissing, "%s", w.TLS.CertificateProblem)
 	case w.TLS.CertificateProblem != "":
-		return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonCertificatesMissing, "%s", w.TLS.CertificateProblem)
+		return w.waitWithTimeout(opReconcileObjects, -1, 0, v1alpha1.ReasonCertificatesMissing, "%s", w.TLS.CertificateProblem)
 	}
-	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, ReasonCertificatesMissing, "waiting for the certificates")
+	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonCertificatesMissing, "waiting for the certificates")
 }

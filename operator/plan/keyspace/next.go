@@ -1,6 +1,10 @@
 package keyspace
 
-import "fmt"
+import (
+	"fmt"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
 
 // Next returns the next step for a MetaStoreKeyspace.
 func Next(w State) Decision {
@@ -8,14 +12,14 @@ func Next(w State) Decision {
 	case w.Deleting:
 		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(planDeletion(&w))
 	case w.DeleteDataOnDeletion && !w.HasFinalizer && !w.NeverServedByCluster:
-		return Decision{Action: AddFinalizer, Reason: "DataOwned", Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace"}
+		return Decision{Action: AddFinalizer, Reason: v1alpha1.ReasonKeyspaceAddingFinalizer, Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace"}
 	case !w.DeleteDataOnDeletion && w.HasFinalizer:
-		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
+		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataRetained, Message: "Removing the finalizer, so that the data is kept " +
 			"when the MetaStoreKeyspace is deleted"})
 	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionReason != nil): // apply new limits even if the Secret cannot be written, so that a tenant cannot evade them
-		return Decision{Action: UpdateLimits, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
+		return Decision{Action: UpdateLimits, Reason: v1alpha1.ReasonKeyspaceLimitsDiffer, Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
 	case w.OrphanedSecretHasFinalizer:
-		return Decision{Action: RemoveSecretFinalizer, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
+		return Decision{Action: RemoveSecretFinalizer, Reason: v1alpha1.ReasonKeyspaceSecretLeftOver, Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
 			"belongs to a previous object with this name", w.SecretName)}
 	}
 	waitReasons := []*WaitReason{w.ClusterRejectionReason, w.ClusterUnreachableReason}
@@ -42,58 +46,58 @@ func (h *WaitReason) waitDecision() Decision {
 func planActiveKeyspace(w *State) Decision {
 	switch p := w.ObservedKeyspace; {
 	case w.IsEmptinessUnknown():
-		return Decision{Reason: "ContentsUnknown", Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name)}
+		return Decision{Reason: v1alpha1.ReasonKeyspaceContentsUnknown, Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name)}
 	case w.HasUnexpectedData():
 		return Decision{
-			Action: SkipBootstrapRestore, Reason: "DataFound", EmitWarningEvent: true,
+			Action: SkipBootstrapRestore, Reason: v1alpha1.ReasonKeyspaceDataFound, EmitWarningEvent: true,
 			Message: fmt.Sprintf("Keyspace %s already contains data, possibly from a previous object with this name; skipping the restore in spec.bootstrap", w.Name),
 		}
 	case w.SecretCAUntrusted:
 		return Decision{
-			Reason: "SecretTaken", Stalled: true,
+			Reason: v1alpha1.ReasonKeyspaceSecretTaken, Stalled: true,
 			Message: fmt.Sprintf("Secret %s has no owner, and the keyspace does not trust its CA; replace it with the copy that matches the data, "+
 				"or delete it to get a new CA, which invalidates all client certificates", w.SecretName),
 		}
 	case w.SecretNameConflict:
 		return Decision{
-			Reason: "SecretTaken", Stalled: true,
+			Reason: v1alpha1.ReasonKeyspaceSecretTaken, Stalled: true,
 			Message: fmt.Sprintf("Secret %s already exists and does not belong to this object; delete the Secret if it is unused, or "+
 				"delete this object with spec.deletionPolicy Retain and recreate it with another spec.secretName", w.SecretName),
 		}
 	case w.SecretNeedsWrite:
-		return Decision{Action: WriteSecret, Reason: "SecretDiffers", Message: fmt.Sprintf("Writing the keyspace's endpoint and credentials to Secret %s", w.SecretName)}
+		return Decision{Action: WriteSecret, Reason: v1alpha1.ReasonKeyspaceSecretDiffers, Message: fmt.Sprintf("Writing the keyspace's endpoint and credentials to Secret %s", w.SecretName)}
 	case p == nil && w.PreviouslyCreated:
 		return Decision{
-			Action: CreateKeyspace, Reason: "KeyspaceMissing", EmitWarningEvent: true,
+			Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceCreating, EmitWarningEvent: true,
 			Message: fmt.Sprintf("Keyspace %s has disappeared from the cluster; recreating it empty", w.Name),
 		}
 	case p == nil && w.SoftDeletedKeyspaceExists:
 		return Decision{
-			Action: CreateKeyspace, Reason: "DeletedKeyspaceFound", EmitWarningEvent: true,
+			Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceSoftDeletedFound, EmitWarningEvent: true,
 			Message: fmt.Sprintf("Keyspace %[1]s starts empty; a deleted keyspace with this name can be recovered for up to a day: "+
 				"metastore keyspace undelete %[1]s --as NEW-NAME", w.Name),
 		}
 	case p == nil:
-		return Decision{Action: CreateKeyspace, Reason: "KeyspaceMissing", Message: fmt.Sprintf("Creating keyspace %s", w.Name)}
+		return Decision{Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceCreating, Message: fmt.Sprintf("Creating keyspace %s", w.Name)}
 	case p.IsImporting:
-		return Decision{Reason: "Importing", Message: fmt.Sprintf("Keyspace %s is being imported, and is unavailable until the import finishes", w.Name)}
+		return Decision{Reason: v1alpha1.ReasonKeyspaceImporting, Message: fmt.Sprintf("Keyspace %s is being imported, and is unavailable until the import finishes", w.Name)}
 	case p.HasCorruptAlarm:
 		return Decision{
-			Reason: "Corrupt", Stalled: true,
+			Reason: v1alpha1.ReasonKeyspaceCorrupt, Stalled: true,
 			Message: "The keyspace's data differs between members, so its requests are rejected; restore the keyspace, or replace the " +
 				"corrupt member and disarm the alarm",
 		}
 	case !p.Settings.Equal(w.DesiredSettings):
-		return Decision{Action: UpdateKeyspace, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
+		return Decision{Action: UpdateKeyspace, Reason: v1alpha1.ReasonKeyspaceSettingsDiffer, Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
 	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9: // disarm only below 90% of the quota, so that the alarm is not raised again immediately
-		return Decision{Action: DisarmNoSpaceAlarm, Reason: "RoomAgain", Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
+		return Decision{Action: DisarmNoSpaceAlarm, Reason: v1alpha1.ReasonKeyspaceBelowQuota, Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
 	case p.HasNoSpaceAlarm:
 		help := "raise spec.quota, or delete data"
 		if w.AtMaxQuota {
 			help = "delete data, or ask the cluster's owner to allow a larger quota in spec.keyspaces.limits"
 		}
 		return Decision{
-			Reason: "Full", Stalled: true,
+			Reason: v1alpha1.ReasonKeyspaceFull, Stalled: true,
 			Message: fmt.Sprintf("The keyspace has reached its quota of %d bytes, so puts are rejected; %s", p.QuotaBytes, help),
 		}
 	case w.DNSNotReadyReason != nil:
@@ -108,7 +112,7 @@ func planActiveKeyspace(w *State) Decision {
 	if w.CABundleTooLarge {
 		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", secretKeyTrustedCAs, formatBytes(maxCABundleBytes))
 	}
-	return Decision{KeyspaceReady: true, Reason: "Serving", Message: message}
+	return Decision{KeyspaceReady: true, Reason: v1alpha1.ReasonKeyspaceServing, Message: message}
 }
 
 // planDeletion handles a MetaStoreKeyspace that is being deleted: it deletes the keyspace's data and then
@@ -117,19 +121,19 @@ func planActiveKeyspace(w *State) Decision {
 func planDeletion(w *State) Decision {
 	switch {
 	case !w.HasFinalizer:
-		return Decision{Reason: "Deleting", Message: "The MetaStoreKeyspace is being deleted"}
+		return Decision{Reason: v1alpha1.ReasonKeyspaceDeleting, Message: "The MetaStoreKeyspace is being deleted"}
 	case w.NeverServedByCluster:
-		return Decision{Action: RemoveFinalizer, Reason: "NeverServed", Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceNeverServed, Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
 	case !w.DeleteDataOnDeletion:
-		return Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataRetained, Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
 	case w.ClusterGone && w.FinalBackupRequired:
 		return Decision{
-			Reason: "ClusterMissing", Stalled: true,
+			Reason: v1alpha1.ReasonKeyspaceClusterMissing, Stalled: true,
 			Message: fmt.Sprintf("Keyspace %s has no final backup, because its cluster no longer exists; recreate the cluster on its "+
 				"PVCs to take the backup, or set spec.deletionPolicy to Retain to delete this object without one", w.Name),
 		}
 	case w.ClusterGone:
-		return Decision{Action: RemoveFinalizer, Reason: "ClusterGone", Message: "No cluster holds the keyspace, so there is no data to delete"}
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceClusterGone, Message: "No cluster holds the keyspace, so there is no data to delete"}
 	case w.ClusterUnreachableReason != nil:
 		return w.appendClusterDeletionWarning(Decision{Reason: w.ClusterUnreachableReason.Reason, Message: w.ClusterUnreachableReason.Message + "; to delete this object and keep the data, set " +
 			"spec.deletionPolicy to Retain"})
@@ -137,7 +141,7 @@ func planDeletion(w *State) Decision {
 		if d, done := w.planFinalBackup(); !done {
 			return w.appendClusterDeletionWarning(d)
 		}
-		return Decision{Action: DeleteKeyspace, Reason: "Deleting", Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
+		return Decision{Action: DeleteKeyspace, Reason: v1alpha1.ReasonKeyspaceDeleting, Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
 	}
-	return Decision{Action: RemoveFinalizer, Reason: "DataDeleted", Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name)}
+	return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataDeleted, Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name)}
 }

@@ -19,7 +19,7 @@ func Next(w State) Decision {
 	case w.Deleting:
 		return w.planRestoreDeletion()
 	case !w.HasFinalizer:
-		return newDecision(AddFinalizer, v1alpha1.RestoreStepPrepare, "Begun", "Starting the restore")
+		return newDecision(AddFinalizer, v1alpha1.RestoreStepPrepare, v1alpha1.ReasonRestoreStarted, "Starting the restore")
 	case w.Mode == v1alpha1.RestoreForceNewCluster:
 		return w.forceNewCluster()
 	case w.Mode == v1alpha1.RestoreKeyspace:
@@ -33,14 +33,14 @@ func (w *State) planClusterRestore() Decision {
 	_, filling := w.JobsByKind[RestoreVolumeJob]
 	switch {
 	case w.ProgressMarker == nil && filling:
-		return failedDecision(v1alpha1.RestoreStepFill, Failure{"MarkLost", "The first member's PVC, or its restore annotation, was deleted during the restore"})
+		return failedDecision(v1alpha1.RestoreStepFill, Failure{v1alpha1.ReasonRestoreMarkerLost, "The first member's PVC, or its restore annotation, was deleted during the restore"})
 	case w.ProgressMarker == nil:
 		return w.prepareClusterRestore()
 	case w.Cluster == nil:
-		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MissingObjectTimeout, "ClusterMissing", "The MetaStoreCluster was deleted; the restore "+
+		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreClusterMissing, "The MetaStoreCluster was deleted; the restore "+
 			"continues when it is recreated")
 	case w.Cluster.Paused:
-		return w.waitDecision(w.CurrentStep, 0, "Paused", "Waiting for the cluster to be unpaused")
+		return w.waitDecision(w.CurrentStep, 0, v1alpha1.ReasonRestoreClusterPaused, "Waiting for the cluster to be unpaused")
 	case w.ProgressMarker.RollbackCause != nil:
 		return w.planRollback()
 	}
@@ -52,7 +52,7 @@ func (w *State) planClusterRestore() Decision {
 	case plan.RestoreServing:
 		return w.deletePreviousData()
 	}
-	return w.waitDecision(v1alpha1.RestoreStepStop, w.Timeouts.MemberStopTimeout, "MembersStopping", "Stopping all members: %s", w.Cluster.ReadyMessage)
+	return w.waitDecision(v1alpha1.RestoreStepStop, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreMembersStopping, "Stopping all members: %s", w.Cluster.ReadyMessage)
 }
 
 // prepareClusterRestore handles the start of a cluster restore: it checks the preconditions and verifies the
@@ -68,7 +68,7 @@ func (w *State) prepareClusterRestore() Decision {
 	case verified.Failure != nil:
 		return failedDecision(v1alpha1.RestoreStepVerify, *verified.Failure)
 	case w.Mode == v1alpha1.RestoreNewCluster:
-		out := newDecision(CreatePVC, v1alpha1.RestoreStepFill, "Verified", "The backup passed verification; creating the first member's PVC")
+		out := newDecision(CreatePVC, v1alpha1.RestoreStepFill, v1alpha1.ReasonRestoreVerified, "The backup passed verification; creating the first member's PVC")
 		out.MarkerPhase = plan.RestoreStopped
 		return out
 	}
@@ -83,7 +83,7 @@ func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 	lead := c.Revision - verified.DataRevision
 	bump := w.inPlaceRevisionBump(lead)
 	if bump <= lead {
-		return failedDecision(v1alpha1.RestoreStepVerify, Failure{"RevisionBehind", fmt.Sprintf(
+		return failedDecision(v1alpha1.RestoreStepVerify, Failure{v1alpha1.ReasonRestoreRevisionBehind, fmt.Sprintf(
 			"The backup is at revision %d and revisionBump is %d, but the cluster is at revision %d; use a revisionBump above %d",
 			verified.DataRevision, w.RevisionBump, c.Revision, lead)})
 	}
@@ -93,12 +93,12 @@ func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 		}
 	}
 	if c.KeyspaceRevisionError != "" && c.Available { // wait for the keyspace revisions, but time out so that a broken cluster can still be restored
-		d := w.waitDecision(step, w.Timeouts.MissingObjectTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
+		d := w.waitDecision(step, w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreKeyspacesUnknown, "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
 		if !d.IsWaitOverdue(w.Now) {
 			return d
 		}
 	}
-	out := newDecision(CreatePVC, step, "Verified", "The backup passed verification; stopping the members")
+	out := newDecision(CreatePVC, step, v1alpha1.ReasonRestoreVerified, "The backup passed verification; stopping the members")
 	out.MarkerPhase = plan.RestoreStopping
 	if w.FirstMemberPVCExists {
 		out.Action = WriteProgressMarker
@@ -131,42 +131,42 @@ func (w *State) checkClusterPreconditions() *Decision {
 	}
 	switch {
 	case c == nil:
-		return wait(w.Timeouts.MissingObjectTimeout, "ClusterMissing", "Waiting for the MetaStoreCluster to be created")
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreClusterMissing, "Waiting for the MetaStoreCluster to be created")
 	case c.Deleting:
-		return wait(w.Timeouts.MissingObjectTimeout, "ClusterDeleting", "The cluster is being deleted")
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreClusterDeleting, "The cluster is being deleted")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.BootstrapRestoreName != w.Name:
-		return fail("ClusterNotWaiting", "The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
+		return fail(v1alpha1.ReasonRestoreClusterNotWaiting, "The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
 			"cluster that does, or use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.PVCsTerminating && !c.HasServedClients:
-		return wait(w.Timeouts.MissingObjectTimeout, "EarlierCluster", "Waiting for the PVCs of a previous cluster with this name to be deleted")
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreAwaitingPreviousCluster, "Waiting for the PVCs of a previous cluster with this name to be deleted")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.AlreadyExecuted:
-		return fail("CarriedOut", "A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
+		return fail(v1alpha1.ReasonRestoreAlreadyExecuted, "A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
 			"the cluster continues with its volumes; to discard all writes since then, use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.HasServedClients:
-		return fail("ClusterHasData", "The cluster is already bootstrapped; use mode InPlace")
+		return fail(v1alpha1.ReasonRestoreClusterHasData, "The cluster is already bootstrapped; use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.RecreatedOnExistingPVCs:
-		return fail("ClusterHasData", "PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
+		return fail(v1alpha1.ReasonRestoreClusterHasData, "PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
 			"to reuse them; delete them only if their data is not needed")
 	case w.AlreadyExecuted:
-		return fail("CarriedOut", "A restore with this name and source has already replaced the cluster's data, and is not "+
+		return fail(v1alpha1.ReasonRestoreAlreadyExecuted, "A restore with this name and source has already replaced the cluster's data, and is not "+
 			"repeated; to discard all writes since then, create a restore with another name")
 	case w.ConflictingRestoreName != "":
-		return wait(0, "OtherRestore", "Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
+		return wait(0, v1alpha1.ReasonRestoreAwaitingOtherRestore, "Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
 	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServedClients && !w.FirstMemberPVCExists: // wait for the bootstrap restore: a GitOps tool may have applied this older restore at the same time
-		return wait(w.Timeouts.MissingObjectTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreAwaitingOtherRestore, "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
 			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.FirstMemberPVCExists:
-		return fail("ClusterHasData", "The first member's PVC already exists; delete it if its data is not needed, or use mode InPlace")
+		return fail(v1alpha1.ReasonRestoreClusterHasData, "The first member's PVC already exists; delete it if its data is not needed, or use mode InPlace")
 	case c.Paused:
-		return wait(0, "Paused", "Waiting for the cluster to be unpaused")
+		return wait(0, v1alpha1.ReasonRestoreClusterPaused, "Waiting for the cluster to be unpaused")
 	case c.Hibernated && w.Mode == v1alpha1.RestoreInPlace:
-		return wait(0, "Hibernated", "The cluster is hibernated; set its spec.hibernated to false")
+		return wait(0, v1alpha1.ReasonRestoreClusterHibernated, "The cluster is hibernated; set its spec.hibernated to false")
 	case c.SpecError != "": // with an invalid spec, the restored member's configuration is not updated
-		return wait(0, plan.ReasonConfigInvalid, "The cluster's spec is invalid: "+c.SpecError)
+		return wait(0, v1alpha1.ReasonRestoreClusterConfigInvalid, "The cluster's spec is invalid: "+c.SpecError)
 	case w.Mode == v1alpha1.RestoreInPlace && c.RecreatedOnExistingPVCs && !c.DataLost:
-		return wait(w.Timeouts.MemberStartTimeout, "ClusterUnknown", w.recreatedClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationClusterID+" from the PVCs")
+		return wait(w.Timeouts.MemberStartTimeout, v1alpha1.ReasonRestoreClusterUnknown, w.recreatedClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationClusterID+" from the PVCs")
 	case w.FirstMemberPVCTerminating:
-		return wait(w.Timeouts.MissingObjectTimeout, "ClaimDeleted", "The first member's PVC was deleted, and its data will be lost when "+
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreMemberPVCDeleted, "The first member's PVC was deleted, and its data will be lost when "+
 			"its pod terminates; if the data is not needed, delete that pod, and the restore starts on a new volume")
 	case w.MissingObject != nil:
 		return wait(w.Timeouts.MissingObjectTimeout, w.MissingObject.Reason, w.MissingObject.Message)
@@ -185,11 +185,11 @@ func (w *State) planPreRestoreBackup() *Decision {
 	var d Decision
 	switch {
 	case w.PreRestoreBackup == nil:
-		d = newDecision(StartPreRestoreBackup, step, "Verified", "The backup passed verification; backing up the cluster before replacing its data")
+		d = newDecision(StartPreRestoreBackup, step, v1alpha1.ReasonRestoreVerified, "The backup passed verification; backing up the cluster before replacing its data")
 	case w.PreRestoreBackup.Failure != nil:
-		d = failedDecision(step, Failure{"PreRestoreBackupFailed", "The pre-restore backup failed, so nothing was changed: " + w.PreRestoreBackup.Failure.Message})
+		d = failedDecision(step, Failure{v1alpha1.ReasonPreRestoreBackupFailed, "The pre-restore backup failed, so nothing was changed: " + w.PreRestoreBackup.Failure.Message})
 	case !w.PreRestoreBackup.Complete:
-		d = w.waitDecision(step, w.Timeouts.JobTimeout, "BackupRuns", "Backing up the cluster before replacing its data")
+		d = w.waitDecision(step, w.Timeouts.JobTimeout, v1alpha1.ReasonRestoreBackupRunning, "Backing up the cluster before replacing its data")
 	default:
 		return nil
 	}
@@ -206,18 +206,18 @@ func (w *State) restoreVolume() Decision {
 			return d
 		}
 		return w.startRollback(step, *w.MissingObject)
-	case d != nil && d.Reason == reasonJobPodNotStarting && d.IsWaitOverdue(w.Now):
-		return w.startRollback(step, Failure{reasonJobPodNotStarting, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
+	case d != nil && d.Reason == v1alpha1.ReasonRestoreJobBlocked && d.IsWaitOverdue(w.Now):
+		return w.startRollback(step, Failure{v1alpha1.ReasonRestoreJobBlocked, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
 			"reachable from the first member's node", d.Message, w.Timeouts.JobPodStartTimeout)})
 	case d != nil:
 		return *d
 	case filled.Failure != nil:
 		return w.startRollback(step, *filled.Failure)
 	case filled.DataRevision <= w.ProgressMarker.PreRestoreRevision:
-		return w.startRollback(step, Failure{"RevisionBehind", fmt.Sprintf("The restored revision is %d, but the cluster was at "+
+		return w.startRollback(step, Failure{v1alpha1.ReasonRestoreRevisionBehind, fmt.Sprintf("The restored revision is %d, but the cluster was at "+
 			"revision %d; use a larger revisionBump", filled.DataRevision, w.ProgressMarker.PreRestoreRevision)})
 	}
-	out := newDecision(WriteProgressMarker, v1alpha1.RestoreStepStart, "Filled", "The first member's volume is restored; starting the member")
+	out := newDecision(WriteProgressMarker, v1alpha1.RestoreStepStart, v1alpha1.ReasonRestoreVolumeWritten, "The first member's volume is restored; starting the member")
 	out.MarkerPhase = plan.RestoreStarting
 	return out
 }
@@ -229,26 +229,26 @@ func (w *State) restoreVolume() Decision {
 func (w *State) awaitRestoredMemberServing() Decision {
 	const step = v1alpha1.RestoreStepStart
 	if w.Cluster.FirstMemberHasServedClients && !w.ProgressMarker.MemberHasServedClients {
-		return newDecision(MarkMemberServedClients, step, "MemberServed", "The restored member has started serving")
+		return newDecision(MarkMemberServedClients, step, v1alpha1.ReasonRestoreMemberServed, "The restored member has started serving")
 	}
 	since := w.ProgressMarker.PhaseStartedAt
 	if w.Cluster.FirstMemberStartedAt.After(since) {
 		since = w.Cluster.FirstMemberStartedAt
 	}
-	d := newDecision(NoAction, step, "MemberStarting", "Starting the first member: %s", w.Cluster.ReadyMessage)
+	d := newDecision(NoAction, step, v1alpha1.ReasonRestoreMemberStarting, "Starting the first member: %s", w.Cluster.ReadyMessage)
 	d.WaitDeadline = since.Add(w.Timeouts.MemberStartTimeout)
 	switch late := d.IsWaitOverdue(w.Now); {
 	case !late:
 	case w.ProgressMarker.MemberHasServedClients && w.Cluster.PasswordRejected:
-		d.Reason, d.Message = "PasswordUnknown", "The restored member is serving, but rejects the operator's credentials: its users "+
+		d.Reason, d.Message = v1alpha1.ReasonRestorePasswordUnknown, "The restored member is serving, but rejects the operator's credentials: its users "+
 			"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
 			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.restoreDeletionHint()
 	case w.ProgressMarker.MemberHasServedClients:
-		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
+		d.Reason, d.Message = v1alpha1.ReasonRestoreNotConfirmed, fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	case w.Cluster.FirstMemberStartedAt.IsZero():
-		d.Reason, d.Message = "PodMissing", fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
+		d.Reason, d.Message = v1alpha1.ReasonRestorePodMissing, fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	default:
-		return w.startRollback(step, Failure{"NotServing", fmt.Sprintf("The restored member did not start serving within %s: %s", w.Timeouts.MemberStartTimeout, w.Cluster.ReadyMessage)})
+		return w.startRollback(step, Failure{v1alpha1.ReasonRestoreNotServing, fmt.Sprintf("The restored member did not start serving within %s: %s", w.Timeouts.MemberStartTimeout, w.Cluster.ReadyMessage)})
 	}
 	return d
 }
@@ -271,8 +271,8 @@ func (w *State) deletePreviousData() Decision {
 	if w.Mode == v1alpha1.RestoreInPlace {
 		finished, d := w.runJob(DeleteOldDataJob, step, "Deleting the previous data from the first member's volume")
 		switch {
-		case d != nil && d.Reason == reasonJobPodNotStarting && d.IsWaitOverdue(w.Now):
-			finished.Failure = &Failure{reasonJobPodNotStarting, cmp.Or(finished.PodProblem, "the Job's pod did not start")}
+		case d != nil && d.Reason == v1alpha1.ReasonRestoreJobBlocked && d.IsWaitOverdue(w.Now):
+			finished.Failure = &Failure{v1alpha1.ReasonRestoreJobBlocked, cmp.Or(finished.PodProblem, "the Job's pod did not start")}
 		case d != nil:
 			return *d
 		}
@@ -280,7 +280,7 @@ func (w *State) deletePreviousData() Decision {
 			message += fmt.Sprintf("; the previous data could not be deleted from the first member's volume: %s; to delete it, run %s in the member's pod", finished.Failure.Message, w.DeleteOldDataCommand)
 		}
 	}
-	return Decision{StatusStep: step, Outcome: OutcomeComplete, Reason: "Restored", Message: message}
+	return Decision{StatusStep: step, Outcome: OutcomeComplete, Reason: v1alpha1.ReasonRestoreComplete, Message: message}
 }
 
 // startRollback returns the decision that records the cause of the rollback in the progress marker and asks
@@ -303,13 +303,13 @@ func (w *State) planRollback() Decision {
 	fill, started := w.JobsByKind[RestoreVolumeJob]
 	switch {
 	case w.ProgressMarker.Phase != plan.RestoreStopped:
-		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, "MembersStopping", "Stopping all members to roll back the restore")
+		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreMembersStopping, "Stopping all members to roll back the restore")
 	case started && !fill.Done && !fill.Terminating:
 		d := newDecision(StopJob, step, w.ProgressMarker.RollbackCause.Reason, "Canceling the Job that restores the volume")
 		d.JobKind = RestoreVolumeJob
 		return d
 	case fill.Terminating:
-		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, "JobStopping", "Waiting for the Job that restores the volume to stop")
+		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreJobStopping, "Waiting for the Job that restores the volume to stop")
 	case w.Mode == v1alpha1.RestoreNewCluster:
 		return w.planNewClusterRollback()
 	}
@@ -338,7 +338,7 @@ func (w *State) planNewClusterRollback() Decision {
 	}
 	checked, d := w.runJob(RollbackJob, step, "Checking the volume for new writes")
 	switch {
-	case d != nil && !(d.Reason == reasonJobPodNotStarting && d.IsWaitOverdue(w.Now)):
+	case d != nil && !(d.Reason == v1alpha1.ReasonRestoreJobBlocked && d.IsWaitOverdue(w.Now)):
 		return *d
 	case d == nil && checked.Failure == nil && checked.SuccessMessage == "":
 		out := newDecision(WriteProgressMarker, step, w.ProgressMarker.RollbackCause.Reason, "No client has written to the volume")
@@ -388,13 +388,13 @@ func (w *State) cleanUpFinishedRestore() Decision {
 func (w *State) planRestoreDeletion() Decision {
 	switch {
 	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.QuorumRecoveryApproved && !w.Cluster.QuorumRecoveryInProgress:
-		return newDecision(RevokeRecoveryApproval, "", "Deleted", "The restore was deleted; revoking the permission to force a new cluster")
+		return newDecision(RevokeRecoveryApproval, "", v1alpha1.ReasonRestoreDeleted, "The restore was deleted; revoking the permission to force a new cluster")
 	case w.keepsRestoredDataOnDeletion():
-		return newDecision(RemoveProgressMarker, "", "Deleted", "The restore was deleted; keeping the restored data, because clients may have written to it")
+		return newDecision(RemoveProgressMarker, "", v1alpha1.ReasonRestoreDeleted, "The restore was deleted; keeping the restored data, because clients may have written to it")
 	case w.ProgressMarker == nil, w.Cluster == nil:
-		return newDecision(RemoveFinalizer, "", "Deleted", "The restore was deleted")
+		return newDecision(RemoveFinalizer, "", v1alpha1.ReasonRestoreDeleted, "The restore was deleted")
 	case w.ProgressMarker.Phase != plan.RestoreServing && w.ProgressMarker.RollbackCause == nil:
-		return w.startRollback(w.CurrentStep, Failure{"Deleted", "The restore was deleted before it finished"})
+		return w.startRollback(w.CurrentStep, Failure{v1alpha1.ReasonRestoreDeleted, "The restore was deleted before it finished"})
 	}
 	return w.planClusterRestore()
 }
@@ -415,9 +415,6 @@ func (w *State) keepsRestoredDataOnDeletion() bool {
 	return isNew && w.ProgressMarker.Phase == plan.RestoreStarting && (c == nil || c.FirstMemberStartedAt.IsZero())
 }
 
-// reasonJobPodNotStarting is the condition reason while a Job's pod does not start.
-const reasonJobPodNotStarting = "JobHindered"
-
 // runJob returns the state of the Job of kind t, and the decision to create it or to wait for it. The
 // decision is nil once the Job has finished. activity describes the Job's task in messages, as in "Verifying
 // the backup".
@@ -425,25 +422,25 @@ func (w *State) runJob(t JobKind, step v1alpha1.RestoreStepName, activity string
 	j, ok := w.JobsByKind[t]
 	switch {
 	case !ok:
-		d := newDecision(StartJob, step, "JobStarts", "%s", activity)
+		d := newDecision(StartJob, step, v1alpha1.ReasonRestoreJobStarting, "%s", activity)
 		d.JobKind = t
 		return j, &d
 	case !j.Done && j.PodProblem != "" && j.ImageOutdated && !j.Terminating:
-		d := newDecision(StopJob, step, "ImageChanged", "%s: recreating the Job with the current image, because its pod does not start", activity)
+		d := newDecision(StopJob, step, v1alpha1.ReasonRestoreImageChanged, "%s: recreating the Job with the current image, because its pod does not start", activity)
 		d.JobKind = t
 		return j, &d
 	case !j.Done && j.ResourceRequestsTooSmall && !j.Terminating:
-		d := newDecision(StopJob, step, "PodForbidden", "%s: recreating the Job with a member's resource requests, because %s", activity, j.PodProblem)
+		d := newDecision(StopJob, step, v1alpha1.ReasonRestorePodForbidden, "%s: recreating the Job with a member's resource requests, because %s", activity, j.PodProblem)
 		d.JobKind = t
 		return j, &d
 	case !j.Done && j.PodProblem != "":
-		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, reasonJobPodNotStarting, "%s is blocked: %s", activity, j.PodProblem)
+		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, v1alpha1.ReasonRestoreJobBlocked, "%s is blocked: %s", activity, j.PodProblem)
 		return j, &d
 	case !j.Done && j.WaitingForPodStart:
-		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, reasonJobPodNotStarting, "%s: waiting for the Job's pod to start", activity)
+		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, v1alpha1.ReasonRestoreJobBlocked, "%s: waiting for the Job's pod to start", activity)
 		return j, &d
 	case !j.Done:
-		d := w.waitDecision(step, w.Timeouts.JobTimeout, "JobRuns", "%s", activity)
+		d := w.waitDecision(step, w.Timeouts.JobTimeout, v1alpha1.ReasonRestoreJobRunning, "%s", activity)
 		return j, &d
 	}
 	return j, nil

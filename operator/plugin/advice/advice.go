@@ -7,7 +7,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // Finding is a problem with the cluster and the recommended remedy.
@@ -90,9 +89,9 @@ func (f *ObservedCluster) diagnoseReconcileProgress() []Finding {
 		return []Finding{f.diagnoseStalledCluster(stalled)}
 	case ready.Status == "" || ready.Status == metav1.ConditionTrue:
 		return nil
-	case ready.Reason == plan.ReasonQuorumLost && f.currentOperation().Type != v1alpha1.OperationRecover:
+	case ready.Reason == v1alpha1.ReasonQuorumLost && f.currentOperation().Type != v1alpha1.OperationRecover:
 		return []Finding{f.diagnoseQuorumLoss(ready.Message)}
-	case ready.Reason == plan.ReasonVolumeFull:
+	case ready.Reason == v1alpha1.ReasonVolumeFull:
 		return []Finding{f.diagnoseFullVolume(ready.Message, f.currentOperation().Member)}
 	case f.currentOperation().Type != v1alpha1.OperationReplace && f.currentOperation().Type != v1alpha1.OperationRecover && len(f.diagnosePods()) > 0:
 		// Do not tell the user to wait while pods are failing, because those pods are reported separately
@@ -136,22 +135,22 @@ func diagnoseRunningRestore(r *v1alpha1.MetaStoreRestore) Finding {
 // diagnoseStalledCluster returns the remedy for a problem that the operator cannot fix by itself.
 func (f *ObservedCluster) diagnoseStalledCluster(c metav1.Condition) Finding {
 	switch c.Reason {
-	case plan.ReasonQuorumLost:
+	case v1alpha1.ReasonQuorumLost:
 		return f.diagnoseQuorumLoss(c.Message)
-	case plan.ReasonDataDirEmpty, plan.ReasonDataDirMismatch, plan.ReasonDataCorrupt, plan.ReasonVolumeLost, plan.ReasonNodeLost:
+	case v1alpha1.ReasonDataDirEmpty, v1alpha1.ReasonDataDirMismatch, v1alpha1.ReasonDataCorrupt, v1alpha1.ReasonVolumeLost, v1alpha1.ReasonNodeLost:
 		return f.diagnoseDataLoss(c)
-	case plan.ReasonNoSpace:
+	case v1alpha1.ReasonNoSpace:
 		return f.diagnoseExceededQuota(c.Message)
-	case plan.ReasonVolumeFull:
+	case v1alpha1.ReasonVolumeFull:
 		return f.diagnoseFullVolume(c.Message, f.currentOperation().Member)
-	case plan.ReasonUnmanagedMember:
+	case v1alpha1.ReasonUnmanagedMember:
 		return f.diagnoseMemberWithoutPod(c.Message)
-	case plan.ReasonMemberStarting, plan.ReasonMemberUnhealthy:
+	case v1alpha1.ReasonMemberStarting, v1alpha1.ReasonMemberUnhealthy:
 		if pods := f.diagnosePods(); len(pods) > 0 {
 			return pods[0]
 		}
 		return Finding{Cause: c.Message, Remedy: "Check the members' logs.", KubectlArgs: f.pluginCommandArgs("logs")}
-	case plan.ReasonConfigInvalid, plan.ReasonDataFormatTooNew, plan.ReasonStorageClassMissing:
+	case v1alpha1.ReasonConfigInvalid, v1alpha1.ReasonDataFormatTooNew, v1alpha1.ReasonStorageClassMissing:
 		return f.findingSuggestingSpecEdit(c.Message)
 	}
 	return f.findingSuggestingDescribe(c.Message)
@@ -169,7 +168,7 @@ func (f *ObservedCluster) diagnoseConditions() (all []Finding) {
 		v1alpha1.ConditionKeyspacesReady, v1alpha1.ConditionNetworkPolicyReady,
 	} {
 		c := f.Condition(conditionType)
-		warns := c.Reason == plan.ReasonCertificateExpiring
+		warns := c.Reason == v1alpha1.ReasonCertificateExpiring
 		if warns || c.Status == metav1.ConditionFalse && !f.isConditionTrue(v1alpha1.ConditionReconciling) && !f.Cluster.Spec.Hibernated {
 			all = append(all, f.findingSuggestingDescribe(c.Message))
 		}

@@ -12,7 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // A change modifies the facts of a healthy cluster to introduce a problem.
@@ -120,11 +119,11 @@ func TestNextStep(t *testing.T) {
 			f.Cluster.Status.LostQuorum = &v1alpha1.LostQuorumStatus{Members: members, Lost: lost, Survivor: survivor}
 		}
 	}
-	silent := all(stalled(plan.ReasonQuorumLost), down(plan.ReasonQuorumLost), left(3, 0, "store-0"))
-	lost := all(stalled(plan.ReasonQuorumLost), down(plan.ReasonDataLost), left(3, 2, "store-0"))
+	silent := all(stalled(v1alpha1.ReasonQuorumLost), down(v1alpha1.ReasonQuorumLost), left(3, 0, "store-0"))
+	lost := all(stalled(v1alpha1.ReasonQuorumLost), down(v1alpha1.ReasonDataLost), left(3, 2, "store-0"))
 	allLost := all(lost, left(3, 3, ""))
-	full := all(notReady(plan.ReasonVolumeFull), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(9, ""), withPVC(1))
-	damaged := all(stalled(plan.ReasonDataCorrupt), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(7, ""))
+	full := all(notReady(v1alpha1.ReasonVolumeFull), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(9, ""), withPVC(1))
+	damaged := all(stalled(v1alpha1.ReasonDataCorrupt), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(7, ""))
 	manual := func(f *ObservedCluster) { f.Cluster.Spec.Repair = &v1alpha1.RepairSpec{Mode: v1alpha1.RepairManual} }
 	for name, c := range map[string]struct {
 		change change
@@ -134,28 +133,28 @@ func TestNextStep(t *testing.T) {
 		"healthy":         {all(), ""},
 		"no backup":       {func(f *ObservedCluster) { f.Cluster.Status.LastBackup = nil }, "team: metastore backup store --claim=store-backups --claim-size=10Gi"},
 		"late backup":     {all(withArchiveUntil(1), set(v1alpha1.ConditionBackupCurrent, metav1.ConditionFalse, "Late")), "team: annotate --overwrite metastorebackupschedule nightly metastore.io/backup-now=7"},
-		"old certificate": {set(v1alpha1.ConditionTLSReady, metav1.ConditionTrue, plan.ReasonCertificateExpiring), "team: describe metastorecluster store"},
+		"old certificate": {set(v1alpha1.ConditionTLSReady, metav1.ConditionTrue, v1alpha1.ReasonCertificateExpiring), "team: describe metastorecluster store"},
 		"paused":          {all(lost, func(f *ObservedCluster) { f.Cluster.Spec.Paused = true }), "team: metastore resume store"},
-		"hibernated":      {all(notReady(plan.ReasonHibernated), func(f *ObservedCluster) { f.Cluster.Spec.Hibernated = true }), "team: metastore resume store"},
+		"hibernated":      {all(notReady(v1alpha1.ReasonHibernated), func(f *ObservedCluster) { f.Cluster.Spec.Hibernated = true }), "team: metastore resume store"},
 
 		"no operator":     {all(lost, func(f *ObservedCluster) { f.OperatorDeployments = nil }), "Install the operator"},
 		"unseen operator": {func(f *ObservedCluster) { f.OperatorDeployments, f.IsOperatorListComplete = nil, false }, ""},
 		"stopped operator": {func(f *ObservedCluster) {
 			f.OperatorDeployments[0].Status.ReadyReplicas, f.OperatorDeployments[0].Spec.Replicas = 0, new(int32(0))
 		}, "system: scale deployment operator --replicas=1"},
-		"unseen spec": {all(stalled(plan.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Generation++ }), "team: metastore logs store --operator"},
+		"unseen spec": {all(stalled(v1alpha1.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Generation++ }), "team: metastore logs store --operator"},
 
 		"roll":           {all(notReady("Restarting"), withOperation(v1alpha1.OperationRoll, "store-1")), "Wait"},
 		"nobody at work": {notReady("SettingsDiffer"), "team: describe metastorecluster store"},
 		"roll by hand": {all(notReady("PodsOutdated"), set(v1alpha1.ConditionUpToDate, metav1.ConditionFalse, "PodsOutdated"), func(f *ObservedCluster) {
 			f.Cluster.Spec.Update = &v1alpha1.UpdateSpec{Strategy: v1alpha1.UpdateOnDelete}
 		}), "team: get pods --selector= --label-columns=controller-revision-hash"},
-		"automatic replacement": {all(notReady(plan.ReasonDataCorrupt), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(7, "")), "Wait"},
+		"automatic replacement": {all(notReady(v1alpha1.ReasonDataCorrupt), withOperation(v1alpha1.OperationReplace, "store-1"), withTerminatedPod(7, "")), "Wait"},
 		"manual replacement":    {all(damaged, manual), "team: metastore ctl store -- member remove a1"},
 		"stuck replacement":     {damaged, "team: describe metastorecluster store"},
-		"crash":                 {all(notReady(plan.ReasonMemberUnhealthy), withTerminatedPod(1, "Error")), "team: metastore logs store --member=store-1"},
-		"out of memory":         {all(notReady(plan.ReasonMemberUnhealthy), withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
-		"foreign member":        {all(stalled(plan.ReasonUnmanagedMember), func(f *ObservedCluster) { f.MemberIDsWithoutPod = []string{"ff"} }), "team: metastore ctl store -- member remove ff"},
+		"crash":                 {all(notReady(v1alpha1.ReasonMemberUnhealthy), withTerminatedPod(1, "Error")), "team: metastore logs store --member=store-1"},
+		"out of memory":         {all(notReady(v1alpha1.ReasonMemberUnhealthy), withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
+		"foreign member":        {all(stalled(v1alpha1.ReasonUnmanagedMember), func(f *ObservedCluster) { f.MemberIDsWithoutPod = []string{"ff"} }), "team: metastore ctl store -- member remove ff"},
 
 		"all volumes full":                     {all(silent, withTerminatedPod(9, ""), withPVC(1)), "team: metastore grow store --size=20Gi"},
 		"all out of memory":                    {all(silent, withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
@@ -171,13 +170,13 @@ func TestNextStep(t *testing.T) {
 		"all lost, older changes":              {all(allLost, backup("b", "abc", 2), withArchiveUntil(1)), "team: metastore restore store --backup=b --backup-first=false"},
 		"all lost, foreign backups":            {all(allLost, backup("b", "def", 1)), "team: metastore restore store"},
 		"all lost, no backup":                  {allLost, "No backup"},
-		"the only member lost":                 {all(stalled(plan.ReasonDataDirEmpty), down(plan.ReasonDataLost), left(1, 1, ""), manual, backup("b", "abc", 1)), "team: metastore restore store --backup=b --backup-first=false"},
+		"the only member lost":                 {all(stalled(v1alpha1.ReasonDataDirEmpty), down(v1alpha1.ReasonDataLost), left(1, 1, ""), manual, backup("b", "abc", 1)), "team: metastore restore store --backup=b --backup-first=false"},
 		"a restore is already there":           {all(allLost, backup("b", "abc", 1), func(f *ObservedCluster) { f.Restores = make([]v1alpha1.MetaStoreRestore, 1) }), "Wait"},
 
-		"quota":                 {stalled(plan.ReasonNoSpace), "team: metastore grow store --quota=4Gi"},
-		"quota and volume":      {all(stalled(plan.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Spec.Storage.Size = resource.MustParse("5Gi") }), "team: metastore grow store --quota=4Gi --size=12Gi"},
-		"quota and memory":      {all(stalled(plan.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Spec.Engine = v1alpha1.EngineMemory }), "team: metastore grow store --quota=4Gi --memory=12Gi"},
-		"quota that follows":    {all(stalled(plan.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Spec.Storage.AutoGrow = &v1alpha1.AutoGrowSpec{} }), "team: edit metastorecluster store"},
+		"quota":                 {stalled(v1alpha1.ReasonNoSpace), "team: metastore grow store --quota=4Gi"},
+		"quota and volume":      {all(stalled(v1alpha1.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Spec.Storage.Size = resource.MustParse("5Gi") }), "team: metastore grow store --quota=4Gi --size=12Gi"},
+		"quota and memory":      {all(stalled(v1alpha1.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Spec.Engine = v1alpha1.EngineMemory }), "team: metastore grow store --quota=4Gi --memory=12Gi"},
+		"quota that follows":    {all(stalled(v1alpha1.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Spec.Storage.AutoGrow = &v1alpha1.AutoGrowSpec{} }), "team: edit metastorecluster store"},
 		"volume":                {full, "team: metastore grow store --size=20Gi"},
 		"volume that grows":     {all(full, func(f *ObservedCluster) { f.Cluster.Spec.Storage.Size = resource.MustParse("20Gi") }), "team: describe pvc data-store-1"},
 		"volume that has grown": {all(full, withPVC(3)), "Wait for the member to restart"},

@@ -42,7 +42,7 @@ func (f *ObservedCluster) diagnoseOverdueBackup(c metav1.Condition) Finding {
 		return Finding{Cause: c.Message, Remedy: "Check the backup schedules.", KubectlArgs: []string{"get", "metastorebackupschedules"}}
 	}
 	s := f.BackupSchedules[i]
-	if c.Reason == "ScheduleInvalid" {
+	if c.Reason == v1alpha1.ReasonScheduleInvalid {
 		return Finding{Cause: c.Message, Remedy: "Fix the schedule.", KubectlArgs: []string{"edit", "metastorebackupschedule", s.Name}}
 	}
 	return Finding{

@@ -8,13 +8,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
-	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // diagnoseQuorumLoss returns the remedy for a cluster without quorum. It recommends a step that loses data
 // only if the operator is certain that quorum cannot be regained.
 func (f *ObservedCluster) diagnoseQuorumLoss(cause string) Finding {
-	lossIsPermanent := f.Condition(v1alpha1.ConditionAvailable).Reason == plan.ReasonDataLost
+	lossIsPermanent := f.Condition(v1alpha1.ConditionAvailable).Reason == v1alpha1.ReasonDataLost
 	pods := f.diagnosePods()
 	// Look for a member that ran out of disk space or memory. That is a common cause of quorum loss, because
 	// all members store the same data and hit the limit at about the same time.
