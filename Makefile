@@ -5,9 +5,10 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 
-VERSION        ?= 0.2.0
-# The commit that first released all on-disk formats; see docs/development.md.
-RELEASED       := 46f06bc
+VERSION        ?= 0.3.0
+# The commits of the earlier releases, 0.1.0 and 0.2.0, and the one that an upgrade test starts from.
+RELEASES       := 46f06bc a506f17b
+RELEASED       ?= $(firstword $(RELEASES))
 SERVER_IMAGE   ?= metastore.io/metastore:$(VERSION)
 OPERATOR_IMAGE ?= metastore.io/metastore-operator:$(VERSION)
 IMAGE_LIMIT_MB := 80
@@ -75,7 +76,8 @@ ARCH_SUFFIX    = $(if $(filter-out $(HOST_ARCH),$(ARCH)),-$(ARCH))
 
 MODULES := . hack/tools hack/test/s3server hack/generate/protobuf hack/cluster/kubernetes/src/kube hack/cluster/kubernetes/src/addons
 GENERATED := server/rpc/metastorepb api/v1alpha1/zz_generated.deepcopy.go config/crd/bases config/rbac/role.yaml \
-             charts/metastore/files docs/reference.md hack/build/image/etc/ssl/certs/ca-certificates.crt
+             charts/metastore/files hack/build/image/etc/ssl/certs/ca-certificates.crt \
+             $(addprefix docs/reference/,crds.md conditions.md commands.md metrics.md)
 
 ##@ Run
 
@@ -221,7 +223,8 @@ GO_TEST_EMULATED  = $(WITH_ROCKSDB) hack/build/for-arch.sh $(EMULATED) go test -
   -skip /KilledWhileWriting -exec qemu-$(if $(filter arm64,$(EMULATED)),aarch64,x86_64)-static
 
 .PHONY: upgrade-test
-upgrade-test: upgrade-server-test upgrade-operator-test ## test upgrade from, and rollback to, the released version: first a cluster with killed and lagging members, then the operator and chart on Kubernetes
+upgrade-test: ## test upgrade from, and rollback to, each of RELEASES: first a cluster with killed and lagging members, then the operator and chart on Kubernetes
+	@for commit in $(RELEASES); do $(MAKE) RELEASED=$$commit upgrade-server-test upgrade-operator-test; done
 
 .PHONY: upgrade-server-test
 upgrade-server-test: test-packages $(RELEASED_SERVER)
@@ -377,7 +380,7 @@ verify: lint $(CONTROLLER_GEN) ## run lint, and check that the modules are tidy 
 QUANTITY_PATTERN := s/(pattern: ).*KMGTPE.*/\1^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$$/
 
 .PHONY: generate
-generate: $(CONTROLLER_GEN) ## generate protobuf code, deepcopy functions, CRDs, RBAC, the chart's copies of CRDs, RBAC, alerts and dashboard, docs/reference.md, and the images' CA bundle
+generate: $(CONTROLLER_GEN) ## generate protobuf code, deepcopy functions, CRDs, RBAC, the chart's copies of CRDs, RBAC, alerts and dashboard, the reference pages for CRDs, conditions, commands and metrics, and the images' CA bundle
 	@$(CONTROLLER_GEN) object paths=./api/...
 	@$(CONTROLLER_GEN) crd paths=./api/... output:crd:artifacts:config=config/crd/bases
 	@sed -E -i.bak '$(QUANTITY_PATTERN)' config/crd/bases/*.yaml && rm config/crd/bases/*.bak
@@ -386,7 +389,11 @@ generate: $(CONTROLLER_GEN) ## generate protobuf code, deepcopy functions, CRDs,
 	@cp config/crd/bases/*.yaml charts/metastore/files/crds/
 	@cp config/rbac/role.yaml config/monitoring/pod_monitor.yaml config/monitoring/prometheus_rule.yaml config/monitoring/dashboard.json charts/metastore/files/
 	@go run -C hack/generate/protobuf -tags $(GO_TAGS) . $(CURDIR)/server/rpc metastorepb/upgrades.proto metastorepb/keyspaces.proto metastorepb/groups.proto metastorepb/changes.proto
-	@go run -tags $(GO_TAGS) ./hack/generate/apireference docs/reference.md config/crd/bases/*.yaml
+	@go run -tags $(GO_TAGS) ./hack/generate/apireference docs/reference/crds.md config/crd/bases/*.yaml
+	@go run -tags $(GO_TAGS) ./hack/generate/conditionreference docs/reference/conditions.md api/v1alpha1
+	@go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/generate/ ./server/cmd/metastore ./operator/cmd/...
+	@go run -tags $(GO_TAGS) ./hack/generate/commandreference docs/reference/commands.md bin/generate
+	@go test -vet=off -tags $(GO_TAGS) ./hack/generate/metricreference -update
 	@go run -tags $(GO_TAGS) ./hack/generate/cabundle hack/build/image/etc/ssl/certs/ca-certificates.crt
 
 .PHONY: foreign-kinds

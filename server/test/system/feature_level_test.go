@@ -35,6 +35,10 @@ func TestFinishUpgrade(t *testing.T) {
 		}
 	}
 	put()
+	allSupportNewest := fmt.Sprint("all members support level ", state.MaxSupportedFeatureLevel)
+	if strings.Contains(upgradeCommand(t, newest, "status", true), allSupportNewest) {
+		t.Skip("the older version supports the newest feature level, so finishing the upgrade does not prevent a rollback")
+	}
 	if out := upgradeCommand(t, newest, "finish", false); !strings.Contains(out, members[0].Name+" runs an older version") {
 		t.Errorf("with two members of an older version: %s", out)
 	}
@@ -53,7 +57,7 @@ func TestFinishUpgrade(t *testing.T) {
 		}
 		put()
 	}
-	if out := upgradeCommand(t, newest, "status", true); !strings.Contains(out, fmt.Sprint("all members support level ", state.MaxSupportedFeatureLevel)) {
+	if out := upgradeCommand(t, newest, "status", true); !strings.Contains(out, allSupportNewest) {
 		t.Errorf("status before: %s", out)
 	}
 	runCLI(t, newest, true, "keyspace", "create", "a") // This implicitly finishes the upgrade.
