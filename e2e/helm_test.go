@@ -95,7 +95,7 @@ var _ = Describe("the Helm chart", Ordered, Serial, func() {
 			object.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(20000))}
 		})
 		r.apply(ctx, "--set-string", imageValues("serverImage", env.serverImage))
-		By("following docs/first-cluster.md meanwhile")
+		By("following docs/quickstart.md meanwhile")
 		openTerminal(ctx, namespace).followTutorial(ctx)
 		c.awaitReady(ctx)
 		for name, uid := range c.podUIDs(ctx) {

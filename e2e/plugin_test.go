@@ -29,7 +29,7 @@ var _ = Describe("The plugin", func() {
 	})
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("shows the cluster from docs/first-cluster.md, created by the operator of the release manifest", func(ctx context.Context) {
+	It("shows the cluster from docs/quickstart.md, created by the operator of the release manifest", func(ctx context.Context) {
 		c := t.followTutorial(ctx)
 		t.awaitStatus(ctx, `Leader +store-\d`, `Data .* of 2.0 GiB`, `Alarms +none`, `(?m)^store-\d +Leader +0 `)
 		Expect(t.run(ctx, "kubectl metastore members")).To(MatchRegexp(`store-2 .* %s .* %s +\d+ +ready`, c.memberIDs(ctx)["store-2"], c.pod(ctx, 2).Spec.NodeName))

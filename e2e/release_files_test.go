@@ -77,10 +77,10 @@ func (t *terminal) run(ctx context.Context, line string) string {
 	return out
 }
 
-// followTutorial runs the steps in docs/first-cluster.md and returns the resulting cluster.
+// followTutorial runs the steps in docs/quickstart.md and returns the resulting cluster.
 func (t *terminal) followTutorial(ctx context.Context) *cluster {
 	GinkgoHelper()
-	page, err := os.ReadFile(filepath.Join("..", "docs", "first-cluster.md"))
+	page, err := os.ReadFile(filepath.Join("..", "docs", "quickstart.md"))
 	Expect(err).NotTo(HaveOccurred())
 	out := ""
 	for _, block := range regexp.MustCompile("(?ms)^```(yaml|sh)\n(.*?)^```$").FindAllStringSubmatch(string(page), -1) {

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,16 +18,15 @@ type codeBlock struct{ page, text string }
 // documents returns the documentation pages, keyed by name.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no pages: %v", err)
-	}
 	out := map[string]string{}
-	for _, name := range []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md"} {
-		out[name] = readFile(t, name)
-	}
-	for _, f := range files {
-		out["docs/"+filepath.Base(f)] = readFile(t, "docs", filepath.Base(f))
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {
+		names, err := fs.Glob(os.DirFS(root), pattern)
+		if err != nil || len(names) == 0 {
+			t.Fatalf("no page matches %s: %v", pattern, err)
+		}
+		for _, name := range names {
+			out[name] = readFile(t, name)
+		}
 	}
 	return out
 }
@@ -125,17 +125,15 @@ var (
 	variable    = regexp.MustCompile(`(?m)^ETCD_([A-Z_]+)=`)
 	link        = regexp.MustCompile(`\]\(([^)#:]+)?(#[^)]+)?\)`)
 	headingLine = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	punctuation = regexp.MustCompile(`[^a-z0-9 _-]`)
 )
 
 // TestDocumentedNamesExist checks that the names in code spans exist: fields, flags, make targets, files and
 // directories. It also checks the environment variables.
 func TestDocumentedNamesExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
-	metastore := buildBinary(t, "./server/cmd/metastore")
-	flags := metastore.help(t) + metastore.help(t, "backup", "restore") + metastore.help(t, "backup", "delete") + metastore.help(t, "snapshot", "restore") +
-		metastore.help(t, "backup", "follow") + metastore.help(t, "backup", "verify") + metastore.help(t, "keyspace", "create") + metastore.help(t, "keyspace", "delete") +
-		metastore.help(t, "dashboard") + buildBinary(t, "./operator/cmd/operator").help(t) + buildBinary(t, plugin).help(t, "restore") +
-		"--server-side --user --etcd-servers" // flags of kubectl, etcdctl and kube-apiserver
+	flags := readFile(t, "docs", "reference", "commands.md") + // generated from the binaries
+		"--server-side --force-conflicts --take-ownership --etcd-servers" // flags of kubectl, Helm and kube-apiserver
 	schemas := crdSchemas(t)
 	for page, content := range documents(t) {
 		for _, m := range span.FindAllStringSubmatch(fence.ReplaceAllString(content, ""), -1) {
@@ -155,7 +153,7 @@ func TestDocumentedNamesExist(t *testing.T) {
 		}
 		for _, m := range variable.FindAllStringSubmatch(content, -1) {
 			flag := "--" + strings.ReplaceAll(strings.ToLower(m[1]), "_", "-")
-			if !strings.Contains(flags, flag+" ") && !strings.Contains(flags, flag+"[") { // [=true|false]
+			if !regexp.MustCompile(flag + "[^a-z-]").MatchString(flags) {
 				t.Errorf("%s: there is no flag %s for the variable %s", page, flag, m[0])
 			}
 		}
@@ -209,15 +207,26 @@ func TestDocumentationLinksResolve(t *testing.T) {
 	}
 }
 
+func TestIndexListsEveryPage(t *testing.T) {
+	all := documents(t)
+	for page := range all {
+		name, inManual := strings.CutPrefix(page, "docs/")
+		if inManual && name != "README.md" && !strings.Contains(all["docs/README.md"], "]("+name+")") {
+			t.Errorf("docs/README.md has no link to %s", name)
+		}
+	}
+}
+
 // anchors returns the anchors that GitHub generates from a page's headings.
 func anchors(content string) []string {
 	var out []string
 	for _, m := range headingLine.FindAllStringSubmatch(content, -1) {
-		out = append(out, strings.NewReplacer(" ", "-", "'", "", ",", "", "`", "", "/", "").Replace(strings.ToLower(m[1])))
+		out = append(out, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
 	}
 	return out
 }
 
+// Deployed alerts link to docs/monitoring.md, so the page cannot move.
 func TestEveryAlertHasItsRunbook(t *testing.T) {
 	sections := anchors(documents(t)["docs/monitoring.md"])
 	for _, r := range alerts(t) {

@@ -249,13 +249,13 @@ func TestNodeServiceRoutesToMembers(t *testing.T) {
 	}
 }
 
-// hostsDocCommand returns the command in docs/hosts.md that contains text.
+// hostsDocCommand returns the command in docs/operate/hosted-control-planes.md that contains text.
 func hostsDocCommand(t *testing.T, text string) string {
 	t.Helper()
-	commands := commandsOf(readFile(t, "docs", "hosts.md"))
+	commands := commandsOf(readFile(t, "docs", "operate", "hosted-control-planes.md"))
 	i := slices.IndexFunc(commands, func(c string) bool { return strings.Contains(c, text) })
 	if i < 0 {
-		t.Fatalf("docs/hosts.md has no command with %s", text)
+		t.Fatalf("docs/operate/hosted-control-planes.md has no command with %s", text)
 	}
 	return commands[i]
 }

@@ -13,8 +13,16 @@ import (
 // hostsLine matches the page's command that adds host names to /etc/hosts.
 var hostsLine = regexp.MustCompile(`^echo "(.*)" \| sudo tee -a /etc/hosts$`)
 
-// TestKeyspaceDocsWorkAsWritten runs every command in docs/keyspaces.md, with host names that resolve only
-// for these commands.
+// keyspaceSections are the sections about managing keyspaces from the command line. They form one session.
+var keyspaceSections = []section{
+	{"operate/keyspaces.md", "Create keyspaces on Linux"}, {"operate/keyspaces.md", "Isolate tenants"},
+	{"operate/keyspaces.md", "Set limits"}, {"operate/keyspaces.md", "Import and export"},
+	{"operate/keyspaces.md", "Administer a keyspace"}, {"operate/keyspaces.md", "Delete a keyspace"},
+	{"operate/keyspaces.md", "Add Raft groups"},
+}
+
+// TestKeyspaceDocsWorkAsWritten runs the commands of keyspaceSections, with host names that resolve only for
+// these commands.
 func TestKeyspaceDocsWorkAsWritten(t *testing.T) {
 	one := openTerminal(t)
 	address, settings := one.singleMember()
@@ -28,8 +36,12 @@ func TestKeyspaceDocsWorkAsWritten(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(one.folder, "tenant-b-ca.crt"), ca, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	var commands []string
+	for _, s := range keyspaceSections {
+		commands = append(commands, commandsOf(s.text(t))...)
+	}
 	ran := 0
-	for _, line := range commandsOf(readFile(t, "docs", "keyspaces.md")) {
+	for _, line := range commands {
 		switch hosts := hostsLine.FindStringSubmatch(line); {
 		case strings.HasPrefix(line, "metastore --"):
 			one.serve(line, address, settings...)
@@ -44,7 +56,7 @@ func TestKeyspaceDocsWorkAsWritten(t *testing.T) {
 		t.Errorf("the page has only %d commands", ran)
 	}
 	if got := one.run("etcdctl --endpoints=http://tenant-b.stores.example.org:2379 get greeting || true"); !strings.Contains(got, "certificate") {
-		t.Errorf("a client without a certificate of the keyspace's authority gets %q", got)
+		t.Errorf("a client without a certificate of the keyspace's CA gets %q", got)
 	}
 }
 

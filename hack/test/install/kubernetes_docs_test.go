@@ -17,20 +17,26 @@ import (
 // needPods matches the kubectl commands that need more than an API server.
 var needPods = regexp.MustCompile(`^kubectl (-n \S+ )?(wait|logs|patch pv) `)
 
+// pagesWithOwnTests lists the pages whose commands other tests run.
+var pagesWithOwnTests = []string{
+	"install/kubernetes.md", "install/uninstall.md", "install/linux.md", "install/packages.md", "install/source.md", "operate/kubectl-plugin.md",
+}
+
 // TestKubernetesDocsWorkAsWritten applies each page's manifests and runs its commands in order, against an
 // API server without an operator. Commands that the page runs in a pod run locally, against a local member.
 func TestKubernetesDocsWorkAsWritten(t *testing.T) {
 	startAPI(t)
 	for page := range documents(t) {
 		name, isPage := strings.CutPrefix(page, "docs/")
-		// These pages have their own tests, or only mention make targets.
-		if !isPage || slices.Contains([]string{"install.md", "server.md", "keyspaces.md", "packages.md", "on-call.md", "development.md", "building.md"}, name) {
+		if !isPage || slices.Contains(pagesWithOwnTests, name) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
 			text := readFile(t, "docs", name)
-			if heading := standaloneSections[name]; heading != "" {
-				text = strings.Replace(text, sectionsOf(t, name)[heading], "", 1)
+			for _, s := range slices.Concat(standaloneSections, keyspaceSections, []section{checkDataDir, upgradeOnLinux, replaceOnLinux, upgradeOperator}) {
+				if s.page == name {
+					text = strings.Replace(text, s.text(t), "", 1)
+				}
 			}
 			if len(commandsOf(text)) > 0 {
 				openCluster(t, namespaceOf(name)).read(text)
@@ -41,10 +47,10 @@ func TestKubernetesDocsWorkAsWritten(t *testing.T) {
 
 // namespaceOf returns the namespace in which a page's commands run. The host samples set their own namespace.
 func namespaceOf(page string) string {
-	if page == "hosts.md" {
+	if page == "operate/hosted-control-planes.md" {
 		return "default"
 	}
-	return "page-" + strings.TrimSuffix(page, ".md")
+	return "page-" + strings.TrimSuffix(filepath.Base(page), ".md")
 }
 
 // cluster is a terminal with kubectl, in a namespace that contains the MetaStoreCluster "store".
@@ -79,7 +85,7 @@ func openCluster(t *testing.T, namespace string) *cluster {
 	if namespace != "default" {
 		c.run("kubectl create namespace " + namespace)
 	}
-	c.apply(fencedBlocks(readFile(t, "docs", "first-cluster.md"), "yaml")[0])
+	c.apply(fencedBlocks(readFile(t, "docs", "quickstart.md"), "yaml")[0])
 	// The operator would create these Secrets, but it does not run in this test.
 	for _, name := range []string{"store-client-tls", "blue-keyspace", "kubeadm-keyspace"} {
 		c.run("kubectl create secret generic " + name + " --from-literal=ca.crt=a --from-literal=ca.key=b --from-literal=tls.crt=c --from-literal=tls.key=d")

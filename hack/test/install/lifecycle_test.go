@@ -24,26 +24,30 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// TestInstallDocsWorkAsWritten runs the commands in docs/install.md against an API server that has a
-// MetaStoreCluster: once with helm, and once with kubectl followed by helm. The cluster must survive all
-// sections except the last.
+var upgradeOperator = section{"install/upgrade.md", "Upgrade the operator"}
+
+// TestInstallDocsWorkAsWritten installs, removes and reinstalls the operator as documented, against an API
+// server that has a MetaStoreCluster: once with helm, and once with kubectl followed by helm. The cluster must
+// survive all steps except the last.
 func TestInstallDocsWorkAsWritten(t *testing.T) {
-	for name, sections := range map[string][]string{
-		"helm":    {"By helm", "Upgrade", "Remove/helm", "Install again", "Remove everything"},
-		"kubectl": {"By kubectl", "Remove/kubectl", "Install again", "Remove everything"},
+	const install, uninstall = "install/kubernetes.md", "install/uninstall.md"
+	remove, reinstall := section{uninstall, "Remove the operator"}, step{section{uninstall, "Reinstall"}, ""}
+	for name, steps := range map[string][]step{
+		"helm":    {{section{install, "Install with Helm"}, ""}, {upgradeOperator, ""}, {remove, "helm"}, reinstall},
+		"kubectl": {{section{install, "Install with kubectl"}, ""}, {remove, "kubectl"}, reinstall},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := startPage(t, "install.md")
-			p.run(sections[0])
+			p := startPage(t)
+			p.run(steps[0])
 			p.createCluster()
-			for _, section := range sections[1 : len(sections)-1] {
-				p.run(section)
+			for _, s := range steps[1:] {
+				p.run(s)
 				if !p.hasCluster() {
-					t.Fatalf("the cluster is gone after %s", section)
+					t.Fatalf("the cluster is gone after %s", s.heading)
 				}
 			}
 			backups := p.createBackups()
-			p.run(sections[len(sections)-1])
+			p.run(step{section{uninstall, "Remove everything"}, ""})
 			if err := p.client.Get(t.Context(), client.ObjectKeyFromObject(backups), backups); err != nil || backups.DeletionTimestamp != nil {
 				t.Errorf("the PVC with the backups is deleted: %v", err)
 			}
@@ -57,12 +61,11 @@ func TestInstallDocsWorkAsWritten(t *testing.T) {
 // page runs the commands of a documentation page against a dedicated API server.
 type page struct {
 	t          *testing.T
-	sections   map[string]string
 	kubeconfig string
 	client     client.Client
 }
 
-func startPage(t *testing.T, name string) *page {
+func startPage(t *testing.T) *page {
 	t.Helper()
 	ctrl.SetLogger(logr.Discard())
 	t.Setenv("KUBEBUILDER_ASSETS", filepath.Dir(cachePath(t, "kubernetes", "assets", "kube-apiserver")))
@@ -76,7 +79,7 @@ func startPage(t *testing.T, name string) *page {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &page{t: t, sections: sectionsOf(t, name), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
+	p := &page{t: t, kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
 	if err := os.WriteFile(p.kubeconfig, env.KubeConfig, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -86,22 +89,26 @@ func startPage(t *testing.T, name string) *page {
 	return p
 }
 
-// run runs the commands of a section. The form "section/binary" runs only the commands of that binary.
-func (p *page) run(section string) {
+// step selects the commands of a section that run a binary, or all of them if binary is empty.
+type step struct {
+	section
+	binary string
+}
+
+func (p *page) run(s step) {
 	p.t.Helper()
-	heading, only, _ := strings.Cut(section, "/")
 	ran := 0
-	for _, line := range commandsOf(p.sections[heading]) {
-		if !strings.HasPrefix(line, only) {
+	for _, line := range commandsOf(s.text(p.t)) {
+		if !strings.HasPrefix(line, s.binary) || needPods.MatchString(line) {
 			continue
 		}
 		ran++
 		if out, err := p.shell(line); err != nil {
-			p.t.Fatalf("%s: %s: %v\n%s", section, line, err, out)
+			p.t.Fatalf("%s: %s: %v\n%s", s.heading, line, err, out)
 		}
 	}
 	if ran == 0 {
-		p.t.Fatalf("%s has no commands", section)
+		p.t.Fatalf("%s has no commands", s.heading)
 	}
 }
 

@@ -19,12 +19,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 )
 
-// hostArchCommands returns the commands in a section of docs/packages.md, adapted to the host's architecture.
+// hostArchCommands returns the commands in a section of docs/install/packages.md, adapted to the host's architecture.
 func hostArchCommands(t *testing.T, heading string) []string {
 	t.Helper()
-	commands := commandsOf(strings.ReplaceAll(sectionsOf(t, "packages.md")[heading], "amd64", runtime.GOARCH))
+	commands := commandsOf(strings.ReplaceAll(section{"install/packages.md", heading}.text(t), "amd64", runtime.GOARCH))
 	if len(commands) == 0 {
-		t.Fatalf("docs/packages.md has no commands in the section %q", heading)
+		t.Fatalf("docs/install/packages.md has no commands in the section %q", heading)
 	}
 	return commands
 }
@@ -54,7 +54,7 @@ func signedRelease(t *testing.T) (dir string) {
 	return r.folder
 }
 
-// TestPackages follows docs/packages.md on systems without a compiler. The e2e suite covers the manifest and
+// TestPackages follows docs/install/packages.md on systems without a compiler. The e2e suite covers the manifest and
 // the chart with real pods.
 func TestPackages(t *testing.T) {
 	release := signedRelease(t)
@@ -69,14 +69,14 @@ func TestPackages(t *testing.T) {
 	t.Run("chart", func(t *testing.T) { checkChart(t, release) })
 	t.Run("signature", func(t *testing.T) {
 		s := startBareSystem(t, release, nil)
-		check := hostArchCommands(t, "Check a release")
+		check := hostArchCommands(t, "Verify a release")
 		s.run(check...)
 		s.want("cp publisher.gpg SHA256SUMS* /tmp && cd /tmp && echo >>SHA256SUMS && "+check[0], "BAD signature")
 	})
 	t.Run("Debian", func(t *testing.T) { checkDebian(startBareSystem(t, release, nil)) })
 	t.Run("plugin", func(t *testing.T) {
 		s := startBareSystem(t, release, map[string]string{"kubectl": kubectl, "kubectl-krew": cachePath(t, "tools", "krew")})
-		ways := hostArchCommands(t, "The plugin")
+		ways := hostArchCommands(t, "The kubectl plugin")
 		s.run("git init --quiet /root/.krew/index/default", ways[0]) // krew requires an index, and would otherwise download it
 		s.wantPlugin(kubeconfig)
 		s.run("kubectl krew uninstall metastore", ways[1])
@@ -98,7 +98,7 @@ func TestPackages(t *testing.T) {
 
 // checkFiles compares the release files with the table in the documentation, the checksums and the SBOM.
 func checkFiles(t *testing.T, release string) {
-	table, _, _ := strings.Cut(strings.ReplaceAll(readFile(t, "docs", "packages.md"), "amd64", runtime.GOARCH), "\n## ")
+	table, _, _ := strings.Cut(strings.ReplaceAll(readFile(t, "docs", "install", "packages.md"), "amd64", runtime.GOARCH), "\n## ")
 	sums, _ := os.ReadFile(filepath.Join(release, "SHA256SUMS"))
 	files, _ := os.ReadDir(release)
 	var names []string
@@ -209,7 +209,7 @@ func installFromClone(t *testing.T) (bin string) {
 	// Use the same flags as make, so that the dependencies are already in the build cache.
 	r := &terminal{t: t, folder: t.TempDir(), environment: append(os.Environ(), "GOBIN="+bin, "CGO_ENABLED=0",
 		"GOFLAGS="+os.Getenv("GOFLAGS")+" -tags=netgo,osusergo -ldflags=-w", "URL=file://"+strings.TrimSpace(string(repository)))}
-	r.run(`git clone --quiet --depth=1 "$URL" clone && cd clone && ` + hostArchCommands(t, "From the sources")[0])
+	r.run(`git clone --quiet --depth=1 "$URL" clone && cd clone && ` + hostArchCommands(t, "Install with Go")[0])
 	r.run("rm -rf clone")
 	return bin
 }

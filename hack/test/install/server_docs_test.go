@@ -12,28 +12,31 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 )
 
-// standaloneSections lists the sections of other pages that do not need Kubernetes.
-var standaloneSections = map[string]string{"backup.md": "By hand", "operate.md": "Move from etcd"}
-
-// TestStandaloneDocsWorkAsWritten runs every command in docs/server.md and in standaloneSections, except
-// those that modify the system. It also follows the section about a three-member cluster.
-func TestStandaloneDocsWorkAsWritten(t *testing.T) {
-	left := sectionsOf(t, "server.md")
-	take := func(heading string) string {
-		content, ok := left[heading]
-		if !ok {
-			t.Fatalf("docs/server.md has no section %q", heading)
-		}
-		delete(left, heading)
-		return content
+// These sections of the manual do not need Kubernetes. standaloneSections run against a single member.
+var (
+	standaloneSections = []section{
+		{"operate/storage.md", "Recover from NOSPACE"},
+		{"operate/migrate-from-etcd.md", "Migrate on Linux"},
+		{"backup/command-line.md", "Back up and restore"},
+		{"backup/restore.md", "Restore a keyspace from the command line"},
 	}
+	oneMember      = section{"install/linux.md", "One member"}
+	threeOnLinux   = section{"install/linux.md", "Three members"}
+	checkDataDir   = section{"operate/maintenance.md", "Verify a data directory"}
+	upgradeOnLinux = section{"install/upgrade.md", "Upgrade on Linux"}
+	replaceOnLinux = section{"operate/maintenance.md", "Replace a member on Linux"}
+	recoverOnLinux = section{"backup/disaster-recovery.md", "Recover from quorum loss on Linux"}
+)
 
-	three := startThree(t, take("Three members"))
+// TestStandaloneDocsWorkAsWritten runs the commands of the sections above, except those that modify the
+// system.
+func TestStandaloneDocsWorkAsWritten(t *testing.T) {
+	three := startThree(t, threeOnLinux.text(t))
 
 	one := openTerminal(t)
 	address, settings := one.singleMember()
 	var server *exec.Cmd
-	for _, line := range commandsOf(take("One member")) {
+	for _, line := range commandsOf(oneMember.text(t)) {
 		switch {
 		case strings.HasPrefix(line, "make "): // covered by TestRun
 		case strings.HasPrefix(line, "metastore --"):
@@ -45,23 +48,20 @@ func TestStandaloneDocsWorkAsWritten(t *testing.T) {
 	if server == nil {
 		t.Fatal("the section about one member starts none")
 	}
-	one.runAll(take("Full and small volumes"))
-	for page, heading := range standaloneSections {
+	for _, s := range standaloneSections {
 		other := *one
 		other.folder = t.TempDir()
-		other.runAll(sectionsOf(t, page)[heading])
+		other.runAll(s.text(t))
 	}
 	stop(server)
-	one.runAll(take("Check a data dir"))
+	one.runAll(checkDataDir.text(t))
 
-	three.runAll(take("Upgrade"))
-	three.replace(take("Replace a member"))
-	three.recover(take("Recover a quorum"))
+	three.runAll(upgradeOnLinux.text(t))
+	three.replace(replaceOnLinux.text(t))
+	three.recover(recoverOnLinux.text(t))
 
-	for heading, content := range left {
-		if commands := commandsOf(content); len(commands) > 0 {
-			t.Errorf("docs/server.md: nothing runs the commands of %q", heading)
-		}
+	if len(commandsOf(readFile(t, "docs", oneMember.page))) != len(commandsOf(oneMember.text(t)+threeOnLinux.text(t))) {
+		t.Errorf("docs/%s has commands that no test runs", oneMember.page)
 	}
 }
 

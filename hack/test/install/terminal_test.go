@@ -147,15 +147,17 @@ func (r *terminal) singleMember() (address string, environment []string) {
 	}
 }
 
-// sectionsOf splits a page at its second-level headings.
-func sectionsOf(t *testing.T, name string) map[string]string {
+// section identifies the text under a second-level heading of a page in docs.
+type section struct{ page, heading string }
+
+func (s section) text(t *testing.T) string {
 	t.Helper()
-	out := map[string]string{}
-	for _, section := range strings.Split(readFile(t, "docs", name), "\n## ")[1:] {
-		heading, content, _ := strings.Cut(section, "\n")
-		out[heading] = content
+	_, text, found := strings.Cut(readFile(t, "docs", s.page), "\n## "+s.heading+"\n")
+	if !found {
+		t.Fatalf("docs/%s has no section %q", s.page, s.heading)
 	}
-	return out
+	text, _, _ = strings.Cut(text, "\n## ")
+	return text
 }
 
 // fencedBlocks returns the fenced code blocks in text that have the given info string.

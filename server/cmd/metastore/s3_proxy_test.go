@@ -126,7 +126,7 @@ func objectLockRule(r *http.Request) (int, string) {
 	return 0, ""
 }
 
-// usualPolicy allows what docs/backup.md lists: reading, writing and deleting objects under metastore/,
+// usualPolicy allows what docs/reference/backups.md lists: reading, writing and deleting objects under metastore/,
 // aborting uploads, and listing that prefix. With such a policy, Amazon S3 returns 403 for a missing object.
 func usualPolicy(r *http.Request) (int, string) {
 	q := r.URL.Query()

@@ -152,7 +152,7 @@ func TestRotateClientCA(t *testing.T) {
 	}
 }
 
-// No write fails during the rotation steps in docs/keyspaces.md.
+// No write fails during the rotation steps in docs/operate/keyspaces.md.
 func TestRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 1) }
 
 func TestSoakRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 3) }

@@ -1,5 +1,5 @@
 // Package driver runs the Raft groups of a member. Package replica contains the Raft logic but no goroutines
-// or clocks; a Driver supplies both for one group, and moves work between the replica, the WAL, the state
+// or timers; a Driver supplies both for one group, and moves work between the replica, the WAL, the state
 // machine and the peer transport. Package node creates the drivers, package rpc sends them requests, and
 // package peer delivers Raft messages to them.
 //

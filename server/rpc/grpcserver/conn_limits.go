@@ -10,7 +10,7 @@ import (
 )
 
 // These limits apply to each connection. They count the bytes that the client has actually sent, not the
-// sizes it has announced. docs/limits.md describes them for users.
+// sizes it has announced. docs/reference/limits.md describes them for users.
 const (
 	// maxIncompleteRequests limits the RPCs that cannot start because their request is incomplete. Further
 	// streams are refused, and gRPC clients retry them.
