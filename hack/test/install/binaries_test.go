@@ -43,13 +43,3 @@ func buildBinary(t *testing.T, name string) binary {
 	}
 	return binary(file)
 }
-
-// help returns a command's help text, which lists its subcommands and flags.
-func (b binary) help(t *testing.T, command ...string) string {
-	t.Helper()
-	out, err := exec.Command(string(b), append(command, "--help")...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s %v --help: %v\n%s", b, command, err, out)
-	}
-	return string(out)
-}
