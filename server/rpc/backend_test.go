@@ -76,7 +76,7 @@ func newMember(t testing.TB, o watch.Options) *member {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := state.Open(state.Options{Engine: e})
+	m, err := state.Open(state.Options{Engine: e, HashCompactions: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -194,9 +194,33 @@ func allRangesSerializable(r *pb.TxnRequest) bool {
 }
 
 // Compact returns as soon as the compaction is applied. From then on, reads and hashes exclude the compacted
-// revisions. Their rows are deleted in the background, even if the request sets Physical.
+// revisions, and their rows are deleted in the background. If the request sets Physical, Compact also waits
+// until this member has deleted them.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	m, err := s.propose(ctx, state.KindCompact, r)
+	if err == nil && r.Physical {
+		err = s.awaitPhysicalCompaction(ctx, r.Revision)
+	}
+	if err != nil {
+		return nil, err
+	}
 	resp, _ := m.(*pb.CompactionResponse)
-	return resp, err
+	return resp, nil
+}
+
+// physicalCompactionPollInterval is how often a physical Compact request checks the compaction's progress.
+const physicalCompactionPollInterval = 5 * time.Millisecond
+
+// awaitPhysicalCompaction waits until the rows that a compaction to rev removes no longer count toward the
+// quota. It polls, because a Raft snapshot or a move can replace the keyspace's store in the meantime.
+func (s *Server) awaitPhysicalCompaction(ctx context.Context, rev int64) error {
+	for {
+		k, err := s.keyspaceForRead(ctx, true)
+		if err != nil || k.KV().FinishedCompactRev() >= rev {
+			return err
+		}
+		if err := sleepWithContext(ctx, physicalCompactionPollInterval); err != nil {
+			return err
+		}
+	}
 }

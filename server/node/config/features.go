@@ -16,7 +16,7 @@ const (
 	SetMemberLocalAddr featuregate.Feature = "SetMemberLocalAddr"
 	// InitialCorruptCheck makes a member compare its data with its peers before it serves requests.
 	InitialCorruptCheck featuregate.Feature = "InitialCorruptCheck"
-	// CompactHashCheck makes the leader compare the members' compaction hashes.
+	// CompactHashCheck makes each compaction hash the store, and the leader compare the members' hashes.
 	CompactHashCheck featuregate.Feature = "CompactHashCheck"
 	// The two lease checkpoint gates have no effect, because a new leader always resets each lease to its
 	// full TTL.

@@ -96,7 +96,10 @@ func (s *Storage) openStateMachine(engines *replica.Engines, o state.Options) (*
 func (s *Storage) stateMachineOptions(e engine.Engine) state.Options {
 	// Simple auth tokens are kept only in memory, so every start begins with an empty token store.
 	tokens := auth.NewSimpleTokenStore(time.Duration(s.opts.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
-	return state.Options{Engine: e, Group: state.FirstGroup, AuthTokens: tokens, LeaseObserver: s.opts.Metrics.LeaseObserver, OnCheckpointLoad: s.logIndexCheckpointLoad}
+	return state.Options{
+		Engine: e, Group: state.FirstGroup, AuthTokens: tokens, LeaseObserver: s.opts.Metrics.LeaseObserver, OnCheckpointLoad: s.logIndexCheckpointLoad,
+		HashCompactions: s.opts.Config.FeatureGates.Enabled(config.CompactHashCheck),
+	}
 }
 
 // logIndexCheckpointLoad logs whether startup could load the index checkpoint, which is faster than rebuilding

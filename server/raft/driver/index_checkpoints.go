@@ -16,7 +16,8 @@ const (
 	defaultMinCheckpointKeys = 64 << 10
 	// A new index checkpoint (the on-disk copy of the key index) is written once the number of rows written
 	// since the last one reaches the key count divided by checkpointChangedRowsDivisor, or after a
-	// compaction. An idle member divides that threshold again by retention.IdleFlushDivisor.
+	// compaction: kube-apiserver's next compaction then ends before the checkpoint, and leaves it valid. An
+	// idle member divides that threshold again by retention.IdleFlushDivisor.
 	checkpointChangedRowsDivisor = 4
 	// After writing an index checkpoint, a member waits checkpointCooldownFactor times the duration of that
 	// write before it writes the next one.
@@ -89,8 +90,8 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 	}
 	changed, compactRev := m.KV().RowsWritten(), m.KV().CompactRev()
 	var err error
-	// If a compaction has invalidated the previous checkpoint, remove it first, because the new one may need
-	// its space.
+	// If a compaction may have invalidated the previous checkpoint, remove it first, because the new one may
+	// need its space.
 	if compactRev != d.checkpointSchedule.compactRevAtCheckpoint {
 		err = checkpoint.RemovePrevious()
 	}

@@ -109,7 +109,7 @@ func (d *Driver) PrepareRestart() {
 		return
 	}
 	if !d.stateMachine.Load().BackgroundWorkDone() {
-		d.cfg.Logger.Info("the next startup will take longer: it must scan all rows, because a compaction or a large range delete is unfinished")
+		d.cfg.Logger.Info("the next startup may have to scan all rows, because a compaction or a large range delete is unfinished")
 	}
 	if err := d.prepareRestart(); err != nil {
 		d.cfg.Logger.Warn("failed to prepare a fast restart; the next startup will take longer", "error", err)

@@ -11,8 +11,8 @@ import (
 )
 
 // An index checkpoint is a copy of the in-memory key index, stored in a file next to the engine's directory.
-// Unless a compaction has removed rows since it was written, startup loads the checkpoint and scans only the
-// newer rows, instead of all rows.
+// Unless the store was compacted beyond its revision, startup loads the checkpoint and scans only the newer
+// rows, instead of all rows.
 const (
 	indexCheckpointSuffix = ".index"
 	// tempFileSuffix marks a checkpoint that is still being written.

@@ -103,8 +103,8 @@ func withoutLease(row []byte) ([]byte, error) {
 	return proto.Marshal(&kv)
 }
 
-// rewriteIndexCheckpoint regenerates the index checkpoint (the saved MVCC key index) and the stored total
-// size of the rows. Both are out of date after keys have been detached from their leases.
+// rewriteIndexCheckpoint regenerates the index checkpoint (the saved MVCC key index), which is out of date
+// after keys have been detached from their leases.
 func (c *engineImporter) rewriteIndexCheckpoint() error {
 	c.mvccLoader = mvcc.NewBulkLoadIndexer(c.keyPrefix)
 	part := c.mvccLoader.AddPart()
@@ -112,10 +112,6 @@ func (c *engineImporter) rewriteIndexCheckpoint() error {
 		return err
 	}
 	part.Finish()
-	c.mvccLoader.StageSizeRecord(c.batch, c.metadata.Compaction)
-	if err := c.flushBatch(); err != nil {
-		return err
-	}
 	c.writeIndexCheckpoint()
 	return c.checkpointErr
 }

@@ -275,7 +275,6 @@ func (discardWriterAt) WriteAt(b []byte, _ int64) (int, error) { return len(b), 
 // copyMetadata copies the compaction state, the leases, the users and the roles into the engine.
 func (c *engineImporter) copyMetadata(tx *bbolt.Tx) error {
 	c.metadata.Compaction.WriteToBatch(c.batch, c.keyPrefix)
-	c.mvccLoader.StageSizeRecord(c.batch, c.metadata.Compaction)
 	for _, rows := range []func(*bbolt.Tx) error{c.copyLeases, c.copyAuth} {
 		if err := rows(tx); err != nil {
 			return err

@@ -110,8 +110,10 @@ func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Read
 	}
 	checkpointAt = AppliedEntryID{h.AppliedIndex, h.AppliedTerm}
 	isLater := checkpointAt.Index > applied.Index || checkpointAt.Index == applied.Index && checkpointAt.Term != applied.Term
-	if h.KeyspacePrefix != uint32(prefix) || isLater || c.ScheduledRev != h.CompactRevision || c.FinishedRev != h.CompactRevision {
-		return nil, checkpointAt, fmt.Errorf("%w: the checkpoint was written for key prefix %d at Raft index %d, term %d, compact revision %d", ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.CompactRevision)
+	// A compaction beyond the checkpoint may have removed the tombstone of a key that is live in it.
+	if h.KeyspacePrefix != uint32(prefix) || isLater || c.FinishedRev < h.CompactRevision || c.ScheduledRev > h.Revision {
+		return nil, checkpointAt, fmt.Errorf("%w: the checkpoint was written for key prefix %d at Raft index %d, term %d, revision %d, compact revision %d",
+			ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.Revision, h.CompactRevision)
 	}
 	if err := CheckNoPendingLargeDeletes(e, prefix); errors.Is(err, ErrDeletePending) {
 		return nil, checkpointAt, fmt.Errorf("%w: %w", ErrCheckpointMismatch, err)
@@ -130,8 +132,37 @@ func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Read
 		return nil, checkpointAt, err
 	}
 	s = newStore(e, prefix, c, x, new(WriterMemory))
+	if c.FinishedRev > h.CompactRevision {
+		s.forgetCompactedRevisions(c.FinishedRev)
+	}
+	s.countRowBytes()
 	s.publishLoadedIndex(rev)
-	return s, checkpointAt, s.loadRowBytes()
+	return s, checkpointAt, nil
+}
+
+// forgetCompactedRevisions removes the revisions from the index whose rows a finished compaction to rev has
+// removed. Those of an unfinished compaction stay until CompactStep reaches them, whether or not their rows
+// still exist; no read can request them.
+func (s *Store) forgetCompactedRevisions(rev int64) {
+	var removals []revisionRemoval
+	s.index.Ascend(nil, nil, func(id keyindex.KeyID, _ bool) bool {
+		if n := s.index.CountCompactableRevisions(id, rev); n > 0 {
+			removals = append(removals, revisionRemoval{id, n})
+		}
+		return true
+	})
+	s.removeFromIndex(removals)
+}
+
+// countRowBytes computes RowBytes from the index.
+func (s *Store) countRowBytes() {
+	var n int64
+	s.index.Ascend(nil, nil, func(id keyindex.KeyID, _ bool) bool {
+		_, end := s.index.RevisionPositionsSince(id, 0)
+		n += s.indexedRowBytes(id, 0, end)
+		return true
+	})
+	s.rowBytes.Store(n)
 }
 
 // sortRowsAfterCheckpoint sorts the rows after the checkpoint revision rev, and returns the latest revision.
@@ -166,10 +197,14 @@ func sortRowsAfterCheckpoint(e engine.Engine, prefix engine.KeyPrefix, rev int64
 }
 
 // CompareIndex returns an error that describes the first difference between the indexes of two stores opened
-// on the same rows, or nil. Neither store may be written during the call.
+// on the same rows, or nil. Neither store may be written during the call. During a compaction, the
+// indexes may differ in the revisions that it removes.
 func (s *Store) CompareIndex(o *Store) error {
 	if a, b := s.Rev(), o.Rev(); a != b {
 		return fmt.Errorf("revisions differ: %d and %d", a, b)
 	}
-	return s.index.Compare(o.index)
+	if s.BackgroundWorkDone() && o.BackgroundWorkDone() {
+		return s.index.Compare(o.index)
+	}
+	return s.index.CompareAfterCompaction(o.index, s.CompactRev())
 }

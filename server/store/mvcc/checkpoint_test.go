@@ -35,7 +35,7 @@ func busyStore(t testing.TB, seed uint64, commands int) *Store {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	key := func() []byte { return fmt.Appendf(nil, "%.*s/%d", r.IntN(9), "/registry", r.IntN(1+commands/3)) }
 	compactEvery := 50
-	if commands > 10_000 { // Each compaction reads all rows.
+	if commands > 10_000 { // Each compaction visits all keys.
 		compactEvery = commands / 5
 	}
 	for range commands {
@@ -90,6 +90,7 @@ func testImage(t *testing.T, firstSeed, endSeed uint64) {
 				t.Fatalf("seed %d: the image differs: %v", seed, err)
 			}
 		}
+		wantRowBytes(t, "opened from a checkpoint", read)
 		if again := imageOf(t, read); !bytes.Equal(again, image) {
 			t.Errorf("seed %d: the image of what was read from an image is another", seed)
 		}
@@ -144,7 +145,7 @@ func TestCheckpointMismatch(t *testing.T) {
 
 	s = busyStore(t, 1, 50)
 	image = imageOf(t, s)
-	compact(t, s, s.Rev())
+	compact(t, s, put(t, s, "after", "the checkpoint"))
 	refused("a compaction", s.engine, 1, imageAt)
 	if err := s.WriteCheckpoint(new(memoryFile), atImage); !errors.Is(err, errBackgroundWorkPending) {
 		t.Errorf("an image amid a compaction: %v", err)
@@ -154,6 +155,39 @@ func TestCheckpointMismatch(t *testing.T) {
 	image = imageOf(t, s)
 	if _, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(image), imageAt); err != nil {
 		t.Error(err)
+	}
+}
+
+// A checkpoint stays usable at every step of a later compaction that does not go beyond it, as those of
+// kube-apiserver do not.
+func TestCheckpointSurvivesCompaction(t *testing.T) {
+	for steps, done := 0, false; !done; steps += 3 {
+		s := busyStore(t, 2, 300)
+		for i := range 40 {
+			put(t, s, fmt.Sprint("key", i%15), "v")
+			del(t, s, fmt.Sprint("key", i*7%15), "")
+		}
+		checkpoint, rev := imageOf(t, s), s.Rev()
+		del(t, s, "key1", "key5")
+		put(t, s, "key2", "later")
+		compact(t, s, rev)
+		for i := 0; i < steps && !done; i++ {
+			var err error
+			if done, err = s.CompactStep(5, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		read, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(checkpoint), imageAt)
+		if err != nil {
+			t.Fatalf("after %d steps: %v", steps, err)
+		}
+		for range 2 {
+			if err := read.CompareIndex(openStore(t, s.engine)); err != nil {
+				t.Fatalf("after %d steps: %v", steps, err)
+			}
+			sweepAll(t, read, 10)
+		}
+		wantRowBytes(t, fmt.Sprint("restarted after step ", steps), read)
 	}
 }
 
@@ -246,11 +280,11 @@ func testImageAmidABatch(t *testing.T) {
 	}
 }
 
-var writeImage = flag.Bool("image.write", false, "write testdata/image-v1")
+var writeImage = flag.Bool("image.write", false, "write testdata/image-v2")
 
 // The bytes of a checkpoint may change only with the format version.
 func TestCheckpointGolden(t *testing.T) {
-	const name = "testdata/image-v1"
+	const name = "testdata/image-v2"
 	s := openStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "a", "1")
 	put(t, s, "a", "2")
@@ -268,6 +302,14 @@ func TestCheckpointGolden(t *testing.T) {
 	want, err := os.ReadFile(name)
 	if err != nil || !bytes.Equal(image, want) {
 		t.Errorf("got %x, want %x, %v", image, want, err)
+	}
+	// Version 1 is not reported as corrupt; the caller rebuilds the index from the rows.
+	old, err := os.ReadFile("testdata/image-v1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(old), imageAt); !errors.Is(err, ErrCheckpointMismatch) {
+		t.Errorf("version 1: %v", err)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 // continuously.
 func TestReadersDuringWritesAndCompaction(t *testing.T) {
 	const pairs, commands, readers = 300, 1500, 3
-	s := openStore(t, openEngine(t, t.TempDir()))
+	s := openHashingStore(t, openEngine(t, t.TempDir()))
 	key := func(i, side int) []byte { return fmt.Appendf(nil, "k/%04d/%d", i, side) }
 	command(t, s, func(w *Writer) {
 		for i := range pairs {

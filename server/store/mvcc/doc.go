@@ -4,7 +4,7 @@
 //
 // # Storage
 //
-// The package owns the keyspace's rows in engine.RevisionsSpace; its compact revisions, size record and large
+// The package owns the keyspace's rows in engine.RevisionsSpace; its compact revisions and large
 // delete intents in engine.MetaSpace; and the in-memory key index (package keyindex). Open rebuilds the index from
 // the rows, and OpenCheckpoint loads it from an index checkpoint.
 //
@@ -19,9 +19,10 @@
 // A revision becomes visible atomically when it is published. Readers wait neither for engine writes nor for
 // each other. The same commands produce the same rows on every member.
 //
-// Compaction removes rows incrementally, and no result depends on its progress. The exception is HashKV at
-// the compact revision, which returns the pre-compaction hash once the compaction has hashed all rows. Large
-// deletes write their tombstones incrementally too; see large_delete.go.
+// Compaction removes rows incrementally, without reading any, and no result depends on its progress. The
+// exception is EnableCompactionHashes: HashKV at the compact revision then returns the pre-compaction hash
+// once the compaction has hashed all rows. Large deletes write their tombstones incrementally too; see
+// large_delete.go.
 //
 // # Concurrency
 //

@@ -34,8 +34,8 @@ type compactionHash struct {
 // revision. The hash covers the key and value of each row in order, except rows that compactions have made
 // unreadable, whether or not they have been removed yet.
 //
-// For the revisions of the latest compactions since startup, it returns the hash from before that compaction,
-// as etcd does. Members can thus compare hashes whether or not they have compacted yet.
+// After EnableCompactionHashes, it returns the hash from before the compaction for the revisions of the latest
+// compactions, as etcd does. Members can thus compare hashes whether or not they have compacted yet.
 //
 // It returns ErrDeletePending while a large delete at or before rev has unwritten tombstones.
 func (s *Store) HashKV(rev int64) (hash uint32, compactRev, currentRev int64, err error) {
@@ -90,6 +90,10 @@ type KVHash struct {
 	CRC32           uint32
 }
 
+// EnableCompactionHashes makes every compaction hash all rows before it removes any. etcd always does, but a
+// compaction then costs as much as reading the whole store. It must be called before CompactStep.
+func (s *Store) EnableCompactionHashes() { s.hashesCompactions = true }
+
 // CompactionHashes returns the hashes of the latest compactions since startup, newest first.
 func (s *Store) CompactionHashes() []KVHash {
 	s.mu.RLock()
@@ -130,9 +134,6 @@ type kvHasher struct {
 	visibleKeySearch     chunkedIndexIterator
 	visibleKeySearchDone bool
 	crc                  uint32
-	// If targetCompactRev is nonzero, the hasher also computes reclaimableBytes, the size of the rows that a
-	// compaction to that revision will remove.
-	targetCompactRev, reclaimableBytes int64
 	// nextKey and endKey bound the engine keys that remain to be hashed.
 	nextKey, endKey []byte
 }
@@ -183,11 +184,6 @@ func (h *kvHasher) hashRow(key, row []byte) error {
 	if err != nil {
 		return err
 	}
-	if h.targetCompactRev > 0 {
-		if err := h.addReclaimableBytes(at, key, row); err != nil {
-			return err
-		}
-	}
 	hashed := true
 	if at.Main <= h.compactRev {
 		if hashed, err = h.survivesCompaction(at, row); err != nil {
@@ -197,22 +193,6 @@ func (h *kvHasher) hashRow(key, row []byte) error {
 	if hashed {
 		h.crc = crc32.Update(h.crc, crc32cTable, key[keyspacePrefixLen:])
 		h.crc = crc32.Update(h.crc, crc32cTable, row)
-	}
-	return nil
-}
-
-// addReclaimableBytes adds a row's size to h.reclaimableBytes if the compaction to h.targetCompactRev will
-// remove the row.
-func (h *kvHasher) addReclaimableBytes(at keyindex.Revision, key, row []byte) error {
-	var kv mvccpb.KeyValue
-	if err := DecodeRow(row, &kv); err != nil {
-		return fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
-	}
-	h.store.mu.RLock()
-	defer h.store.mu.RUnlock()
-	x := h.store.index
-	if id := x.Find(kv.Key); id == 0 || x.IsRevisionCompactable(id, at, h.targetCompactRev) {
-		h.reclaimableBytes += rowSizeBytes(key, row)
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 // The hash of a revision stays the same after a compaction to it, as long as that
 // compaction is remembered.
 func TestHashOutlivesItsCompaction(t *testing.T) {
-	s := openStore(t, openEngine(t, t.TempDir()))
+	s := openHashingStore(t, openEngine(t, t.TempDir()))
 	type answer struct {
 		hash      uint32
 		compacted int64
@@ -48,7 +48,7 @@ func TestHashOutlivesItsCompaction(t *testing.T) {
 // would differ from the other members' hashes.
 func TestHashOfResumedSweepIsNotRemembered(t *testing.T) {
 	e := openEngine(t, t.TempDir())
-	s := openStore(t, e)
+	s := openHashingStore(t, e)
 	for i := range 10 {
 		put(t, s, "a", fmt.Sprint(i))
 	}
@@ -59,7 +59,7 @@ func TestHashOfResumedSweepIsNotRemembered(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s = openStore(t, e)
+	s = openHashingStore(t, e)
 	sweepAll(t, s, 3)
 	if len(s.compactionHashes) != 0 {
 		t.Fatalf("remembered %+v", s.compactionHashes)
@@ -74,7 +74,7 @@ func TestHashOfResumedSweepIsNotRemembered(t *testing.T) {
 
 // HashKV(0) is the hash of the newest revision, even after a compaction to revision 0.
 func TestHashOfTheNewestAfterCompactionTo0(t *testing.T) {
-	s := openStore(t, openEngine(t, t.TempDir()))
+	s := openHashingStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "a", "1")
 	want, _, _, err := s.HashKV(s.Rev())
 	if err != nil {
@@ -90,7 +90,7 @@ func TestHashOfTheNewestAfterCompactionTo0(t *testing.T) {
 // HashKVInSteps returns the same hash as HashKV, whatever is written and compacted during its pauses. An
 // error from the pause function aborts it.
 func TestHashInSteps(t *testing.T) {
-	s := openStore(t, openEngine(t, t.TempDir()))
+	s := openHashingStore(t, openEngine(t, t.TempDir()))
 	for i := range 3*rowsPerHashStep + 1 {
 		put(t, s, fmt.Sprint("key", i%1000), fmt.Sprint(i))
 	}
@@ -121,7 +121,7 @@ func TestHashInSteps(t *testing.T) {
 // The hash of a compaction is computed while other commands run. It covers the rows from
 // before the compaction, and none of them is removed before it is done.
 func TestCompactionHashWithConcurrentWrites(t *testing.T) {
-	s := openStore(t, openEngine(t, t.TempDir()))
+	s := openHashingStore(t, openEngine(t, t.TempDir()))
 	for i := range 50 {
 		put(t, s, fmt.Sprint("key", i%20), fmt.Sprint(i))
 	}

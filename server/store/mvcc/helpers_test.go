@@ -34,6 +34,14 @@ func openStore(t testing.TB, e engine.Engine) *Store {
 	return s
 }
 
+// openHashingStore opens a store whose compactions hash its rows, as etcd's do.
+func openHashingStore(t testing.TB, e engine.Engine) *Store {
+	t.Helper()
+	s := openStore(t, e)
+	s.EnableCompactionHashes()
+	return s
+}
+
 // batch runs fn as one batch and publishes it.
 func batch(t testing.TB, s *Store, fn func(w *Writer)) {
 	t.Helper()

@@ -61,7 +61,7 @@ func (f *Importer) AddRows(b *engine.Batch, rows []Row, leaseChanged func(key []
 		f.store.index.RestoreRevision(kv.Key, at[i], kv.CreateRevision, kv.Version, kv.Lease)
 		key = appendRowKey(key[:0], f.store.prefix, at[i])
 		b.Put(engine.RevisionsSpace, key, r.Value)
-		f.store.rowBytes.Add(rowSizeBytes(key, r.Value))
+		f.store.rowBytes.Add(rowSizeBytes(at[i], kv.Key))
 	}
 	f.lastImportedRev = last
 	return nil

@@ -114,10 +114,6 @@ func (s *Store) writeTombstones(n int) error {
 	}
 	if complete {
 		b.Delete(engine.MetaSpace, deleteIntentKey(s.prefix, d.FirstTombstoneRev))
-		// Rewrite the store's size in the engine, because the last stored size does not include all
-		// tombstones of this delete.
-		s.lastSizeRecord = sizeRecord{}
-		s.maybeStageSizeRecord(b, sizeRecord{rev: s.Rev(), finishedCompactRev: s.finishedCompactRev.Load(), totalRowBytes: s.RowBytes() + addedBytes})
 	}
 	if b.Len() > 0 {
 		if err := s.engine.Apply(b); err != nil {
@@ -144,7 +140,7 @@ func (s *Store) stageTombstone(b *engine.Batch, t keyindex.Tombstone) int64 {
 	s.notifyLeaseDetach(t.Lease, kv.Key)
 	mem.scratchKey = appendRowKey(mem.scratchKey[:0], s.prefix, t.Revision)
 	b.PutWithoutCopy(engine.RevisionsSpace, mem.scratchKey, row)
-	return rowSizeBytes(mem.scratchKey, row)
+	return rowSizeBytes(t.Revision, kv.Key)
 }
 
 // firstPendingDeleteRev returns the first revision at or after rev whose large delete still has tombstones to

@@ -21,9 +21,9 @@ type BulkLoadIndexer struct {
 // BulkLoadPart receives the rows of one engine.LoadPartition, in order. It is not safe for concurrent use.
 type BulkLoadPart struct {
 	scratchKV mvccpb.KeyValue
-	// lastRev is the main revision of the latest row, and sizeBytes the size of all rows.
-	lastRev, sizeBytes int64
-	sorter             *keyindex.RevisionSorter
+	// lastRev is the main revision of the latest row.
+	lastRev int64
+	sorter  *keyindex.RevisionSorter
 }
 
 // NewBulkLoadIndexer returns a BulkLoadIndexer for the keyspace with the given prefix.
@@ -47,7 +47,6 @@ func (p *BulkLoadPart) AddRow(key, row []byte) error {
 		return err
 	}
 	p.lastRev = at.Main
-	p.sizeBytes += rowSizeBytes(key, row)
 	p.sorter.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 	return nil
 }
@@ -65,25 +64,15 @@ func (l *BulkLoadIndexer) Rev(c CompactionState) int64 {
 	return c.currentRev(last)
 }
 
-// StageSizeRecord adds a record of the total size of the loaded rows to b, so that OpenCheckpoint need not
-// scan them; see size.go.
-func (l *BulkLoadIndexer) StageSizeRecord(b *engine.Batch, c CompactionState) {
-	n := sizeRecord{rev: l.Rev(c), finishedCompactRev: c.FinishedRev}
-	for _, p := range l.parts {
-		n.totalRowBytes += p.sizeBytes
-	}
-	n.writeToBatch(b, l.prefix)
-}
-
 // WriteCheckpoint writes the index checkpoint for an engine that has the loaded rows, the compaction state c
-// and the given applied entry. Finish must have been called on all parts. The checkpoint is usable only if c has
-// no unfinished compaction. The checkpoint's header is written last.
+// and the given applied entry. Finish must have been called on all parts. The checkpoint's header is written
+// last.
 func (l *BulkLoadIndexer) WriteCheckpoint(w io.WriterAt, applied AppliedEntryID, c CompactionState) error {
 	sorters := make([]*keyindex.RevisionSorter, len(l.parts))
 	for i, p := range l.parts {
 		sorters[i] = p.sorter
 	}
-	return keyindex.WriteCheckpointFromSorters(w, newCheckpointHeader(l.prefix, applied, l.Rev(c), c.ScheduledRev), sorters, func(lease int64, key []byte) {
+	return keyindex.WriteCheckpointFromSorters(w, newCheckpointHeader(l.prefix, applied, l.Rev(c), c.FinishedRev), sorters, func(lease int64, key []byte) {
 		if l.sampleKeyByLease[lease] == nil {
 			l.sampleKeyByLease[lease] = append([]byte{}, key...)
 		}

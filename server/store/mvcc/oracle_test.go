@@ -53,7 +53,7 @@ func newOracle(t *testing.T, keys int) *oracle {
 	})
 	return &oracle{
 		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), keys: keys,
-		ours: openStore(t, openEngine(t, t.TempDir())), theirs: store, backend: be,
+		ours: openHashingStore(t, openEngine(t, t.TempDir())), theirs: store, backend: be,
 		forgotten: map[int64]bool{},
 	}
 }
@@ -159,7 +159,7 @@ func (o *oracle) compact() {
 }
 
 func (o *oracle) reopen() {
-	o.ours = openStore(o.t, o.ours.engine)
+	o.ours = openHashingStore(o.t, o.ours.engine)
 	for rev := range o.forgotten {
 		o.forgotten[rev] = true
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"metastore.io/metastore/server/store/engine"
 )
@@ -33,6 +34,21 @@ func appendRow(dst []byte, kv *mvccpb.KeyValue) []byte {
 	dst = appendBytesField(dst, protoTagValue, kv.Value)
 	kv.Value = lastNBytes(dst, len(kv.Value))
 	return appendIntField(dst, protoTagLease, kv.Lease)
+}
+
+// encodedRowLen returns the number of bytes that appendRow appends for kv.
+func encodedRowLen(kv *mvccpb.KeyValue) (n int) {
+	for _, b := range [...][]byte{kv.Key, kv.Value} {
+		if len(b) > 0 {
+			n += 1 + protowire.SizeBytes(len(b))
+		}
+	}
+	for _, v := range [...]int64{kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease} {
+		if v != 0 {
+			n += 1 + protowire.SizeVarint(uint64(v))
+		}
+	}
+	return n
 }
 
 func lastNBytes(b []byte, n int) []byte { return b[len(b)-n : len(b) : len(b)] }

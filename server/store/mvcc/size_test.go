@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"testing"
 
 	"metastore.io/metastore/server/store/engine"
@@ -12,7 +11,7 @@ func wantRowBytes(t *testing.T, when string, s *Store) {
 	t.Helper()
 	var want int64
 	err := s.engine.Scan(engine.RevisionsSpace, nil, nil, func(key, row []byte) (bool, error) {
-		want += rowSizeBytes(key, row)
+		want += int64(len(key) + len(row))
 		return true, nil
 	})
 	if got := s.RowBytes(); err != nil || got != want {
@@ -36,35 +35,6 @@ func TestRowBytes(t *testing.T) {
 		sweepAll(t, s, 10)
 		wantRowBytes(t, "after the rest of it", s)
 	}
-}
-
-// Opening from a checkpoint scans only the rows written since the last size record.
-func TestRowBytesFromCheckpoint(t *testing.T) {
-	s := busyStore(t, 3, 300)
-	compact(t, s, s.Rev()-5)
-	sweepAll(t, s, 10)
-	put(t, s, "after", "the note")
-	open := func(when string) {
-		t.Helper()
-		read, _, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(imageOf(t, s)), imageAt)
-		if err != nil {
-			t.Fatal(err)
-		}
-		wantRowBytes(t, when, read)
-	}
-	open("with a note")
-	b := engine.NewBatch()
-	sizeRecord{rev: s.Rev(), finishedCompactRev: s.finishedCompactRev.Load() - 1, totalRowBytes: 1}.writeToBatch(b, 1)
-	if err := s.engine.Apply(b); err != nil {
-		t.Fatal(err)
-	}
-	open("with the note of another compaction")
-	b.Reset()
-	b.DeleteRange(engine.MetaSpace, engine.UnreplicatedRowsPrefix.NewKey(), nil)
-	if err := s.engine.Apply(b); err != nil {
-		t.Fatal(err)
-	}
-	open("without a note")
 }
 
 // A full store accepts keys again after some were deleted and compacted.

@@ -50,6 +50,8 @@ type Store struct {
 	// rowBytes is the size of the rows' keys and values; see size.go. Only the apply goroutine writes it.
 	rowBytes atomic.Int64
 
+	// hashesCompactions is set by EnableCompactionHashes.
+	hashesCompactions bool
 	// compactionHashes holds the hashes of the latest compactions, oldest first. A physicalCompaction appends to it under
 	// mu.
 	compactionHashes []compactionHash
@@ -80,9 +82,6 @@ type Store struct {
 	// compactRevAtOpen is the store's compact revision at the time it was opened. The compaction to that
 	// revision may have been interrupted after removing some of its rows.
 	compactRevAtOpen int64
-	// lastSizeRecord is the most recent record of the store's size that was written to the engine; see
-	// size.go.
-	lastSizeRecord sizeRecord
 }
 
 // Open rebuilds the index from the rows under prefix. An unfinished compaction takes effect immediately, and
@@ -96,7 +95,7 @@ func Open(e engine.Engine, prefix engine.KeyPrefix) (*Store, error) {
 }
 
 // OpenShared is like Open for one of many small stores that share an engine. Such a store has a small row
-// cache, and maintains RowBytes even in a memory engine.
+// cache.
 func OpenShared(e engine.Engine, prefix engine.KeyPrefix, m *WriterMemory) (*Store, error) {
 	c, err := ReadCompactionState(e, prefix)
 	if err != nil {
@@ -170,7 +169,7 @@ func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error
 			return false, err
 		}
 		last = at
-		sizeBytes += rowSizeBytes(key, row)
+		sizeBytes += rowSizeBytes(at, kv.Key)
 		if sorter == nil {
 			s.index.RestoreRevision(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 			return true, nil
@@ -211,6 +210,8 @@ func decodeKeyAndRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, e
 	}
 	if at.Tombstone { // ignore the lease field of an imported tombstone, because a deleted key has no lease
 		kv.Lease = 0
+	} else {
+		at.RowBytes = uint32(len(row))
 	}
 	return at, nil
 }

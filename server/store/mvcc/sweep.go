@@ -16,15 +16,10 @@ type physicalCompaction struct {
 	// preCompactionReadCount counts the unfinished reads that started before this compaction. No row is removed
 	// until it is 0.
 	preCompactionReadCount *atomic.Int64
-	// hasher computes the hash that HashKV returns for this compaction's revision, and is nil once the hash
-	// is complete. The hash is discarded if the compaction was resumed after a restart, because some rows may
-	// already be gone.
-	hasher *kvHasher
-	// hashScan hashes all rows before the compaction removes any. It is nil once the hash is complete.
+	// hashScan runs hasher before the compaction removes any rows. Both are nil once the hash is complete, or
+	// if none is needed.
+	hasher   *kvHasher
 	hashScan *BackgroundScan
-	// reclaimableBytes is the size of the rows to remove. The hasher computes it if the store tracks its
-	// size.
-	reclaimableBytes int64
 	// resumeKey is the key at which the next CompactStep continues. Keys that are created before that
 	// position in the meantime can be skipped, because all their revisions are newer than compactRev.
 	resumeKey []byte
@@ -57,9 +52,9 @@ var errBatchOpen = errors.New("mvcc: CompactStep or LargeDeleteStep called while
 // whether none are left. It applies its own engine batch, so it must not be called between Store.BeginBatch
 // and Publish.
 //
-// Nothing is removed until all large deletes have finished, all rows have been hashed, and all reads that
-// started before the compaction have returned. offload can run the hashing on another goroutine; see
-// NewBackgroundScan.
+// Nothing is removed until all large deletes have finished, all reads that started before the compaction have
+// returned and, after EnableCompactionHashes, all rows have been hashed. offload can run the hashing on
+// another goroutine; see NewBackgroundScan.
 //
 // A key's oldest revisions are removed first and its tombstone last, so an interrupted sweep cannot resurrect
 // a deleted key.
@@ -81,10 +76,9 @@ func (s *Store) CompactStep(maxRows int, offload func(*BackgroundScan)) (done bo
 		return false, err
 	}
 	b := engine.NewBatch()
-	more := s.stageCompactedRowDeletes(b, max(maxRows, 1))
+	removedBytes, more := s.stageCompactedRowDeletes(b, max(maxRows, 1))
 	if !more {
 		s.putCompactionRev(b, finishedCompactionKey, w.compactRev)
-		s.maybeStageSizeRecord(b, sizeRecord{rev: s.Rev(), finishedCompactRev: w.compactRev, totalRowBytes: s.RowBytes() - w.reclaimableBytes})
 	}
 	if b.Len() > 0 {
 		if err := s.engine.Apply(b); err != nil {
@@ -92,15 +86,18 @@ func (s *Store) CompactStep(maxRows int, offload func(*BackgroundScan)) (done bo
 		}
 	}
 	s.removeFromIndex(w.indexRemovals)
+	s.rowBytes.Add(-removedBytes)
 	if more {
 		return false, nil
 	}
 	s.compactionStats.FinishedCount++
-	s.rowBytes.Add(-w.reclaimableBytes)
 	s.activeCompaction = nil
 	s.finishedCompactRev.Store(w.compactRev)
 	return s.BackgroundWorkDone(), nil
 }
+
+// FinishedCompactRev returns the revision of the latest compaction that has removed all its rows, or -1.
+func (s *Store) FinishedCompactRev() int64 { return s.finishedCompactRev.Load() }
 
 // CompactionStats returns the totals of CompactStep. It must be called on the apply goroutine.
 func (s *Store) CompactionStats() CompactionStats { return s.compactionStats }
@@ -112,12 +109,10 @@ func (s *Store) startPhysicalCompaction(offload func(*BackgroundScan)) {
 	s.oldestRetainedRev.Store(w.compactRev)
 	s.mu.Unlock()
 	s.activeCompaction = w
-	if s.finishedCompactRev.Load() >= s.compactRevAtOpen || s.tracksRowBytes() {
+	// A compaction that resumes after a restart may have removed rows already, so its hash would be wrong.
+	if s.hashesCompactions && s.finishedCompactRev.Load() >= s.compactRevAtOpen {
 		w.hasher = &kvHasher{store: s, compactRev: s.finishedCompactRev.Load()}
 		w.hasher.startAtRevision(w.compactRev)
-		if s.tracksRowBytes() {
-			w.hasher.targetCompactRev = w.compactRev
-		}
 		w.hashScan = NewBackgroundScan(w.hasher.hashRows, offload)
 	}
 }
@@ -132,16 +127,14 @@ func (s *Store) pollCompactionHash(maxRows int) (done bool, err error) {
 	if done, err = w.hashScan.PollDone(maxRows); err != nil || !done {
 		return false, err
 	}
-	if s.finishedCompactRev.Load() >= s.compactRevAtOpen {
-		s.recordCompactionHash(compactionHash{rev: w.compactRev, prevCompactRev: w.hasher.compactRev, hash: w.hasher.crc})
-	}
-	w.reclaimableBytes, w.hasher, w.hashScan = w.hasher.reclaimableBytes, nil, nil
+	s.recordCompactionHash(compactionHash{rev: w.compactRev, prevCompactRev: w.hasher.compactRev, hash: w.hasher.crc})
+	w.hasher, w.hashScan = nil, nil
 	return true, nil
 }
 
-// stageCompactedRowDeletes adds the deletion of up to maxRows compacted rows to b, and reports whether the
-// compaction has more keys to process.
-func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (more bool) {
+// stageCompactedRowDeletes adds the deletion of up to maxRows compacted rows to b. It returns their size,
+// and whether the compaction has more keys to process.
+func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (sizeBytes int64, more bool) {
 	w := s.activeCompaction
 	w.indexRemovals = w.indexRemovals[:0]
 	rows, visits := maxRows, maxRows*maxKeyVisitsPerRemovedRow
@@ -149,6 +142,7 @@ func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (more boo
 		n := s.index.CountCompactableRevisions(id, w.compactRev)
 		to := min(n, w.resumeKeyRemovedRows+rows)
 		s.deleteRows(b, id, w.resumeKeyRemovedRows, to)
+		sizeBytes += s.indexedRowBytes(id, w.resumeKeyRemovedRows, to)
 		rows -= to - w.resumeKeyRemovedRows
 		visits--
 		if w.resumeKeyRemovedRows = to; to == n {
@@ -164,7 +158,7 @@ func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (more boo
 		return false
 	})
 	s.compactionStats.RemovedRowCount += uint64(maxRows - rows)
-	return more
+	return sizeBytes, more
 }
 
 // deleteRows adds deletes for a range of a key's revisions to b. from and to are indexes into the key's

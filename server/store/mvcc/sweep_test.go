@@ -3,7 +3,31 @@ package mvcc
 import (
 	"fmt"
 	"testing"
+
+	"metastore.io/metastore/server/store/engine"
 )
+
+// writeOnlyEngine has no read methods: calling one panics.
+type writeOnlyEngine struct {
+	engine.Engine
+	target engine.Engine
+}
+
+func (e writeOnlyEngine) Apply(b *engine.Batch) error { return e.target.Apply(b) }
+
+// A compaction reads no rows, and still knows how many bytes it has freed.
+func TestCompactionReadsNoRows(t *testing.T) {
+	s := busyStore(t, 1, 300)
+	compact(t, s, put(t, s, "last", "v"))
+	e, before := s.engine, s.RowBytes()
+	s.engine = writeOnlyEngine{target: e}
+	sweepAll(t, s, 10)
+	s.engine = e
+	if s.RowBytes() >= before {
+		t.Errorf("the rows have %d bytes, and had %d before", s.RowBytes(), before)
+	}
+	wantRowBytes(t, "after the compaction", s)
+}
 
 // A compaction removes all old revisions of a key from the index at once, because removing some in each step
 // would copy the rest each time. The key can be read, written and deleted in the meantime.

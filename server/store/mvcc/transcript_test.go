@@ -46,7 +46,7 @@ func playFile(t *testing.T, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &scene{t: t, store: openStore(t, openEngine(t, t.TempDir()))}
+	s := &scene{t: t, store: openHashingStore(t, openEngine(t, t.TempDir()))}
 	var out []string
 	for _, block := range strings.Split(strings.TrimSpace(string(text)), "\n\n") {
 		if strings.HasPrefix(block, "#") {
@@ -89,7 +89,7 @@ func (s *scene) play(line string) string {
 	case "rows":
 		return s.rows()
 	case "reopen":
-		s.store = openStore(s.t, s.store.engine)
+		s.store = openHashingStore(s.t, s.store.engine)
 		return fmt.Sprintf("rev %d compacted %d", s.store.Rev(), s.store.CompactRev())
 	}
 	s.t.Fatalf("unknown command %q", line)

@@ -133,17 +133,18 @@ func (w *Writer) Prefetch(keys [][]byte) { w.store.index.Prefetch(keys) }
 // Put sets a key and returns its previous lease, or 0. It retains neither key nor value.
 func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
 	at := w.allocRevisions(1, false)
+	slot := w.buffers.eventAllocator.allocate()
+	slot.kv.Key, slot.kv.Value, slot.kv.Lease = key, value, lease
 	w.store.mu.Lock()
 	tombstone, wasPending := w.store.index.AddTombstoneIfPending(key)
 	c := w.store.index.Put(key, at, lease)
+	slot.kv.CreateRevision, slot.kv.ModRevision, slot.kv.Version = c.CreateRev, at.Main, c.Version
+	at.RowBytes = uint32(encodedRowLen(&slot.kv))
+	w.store.index.SetNewestRowBytes(c.ID, at.RowBytes)
 	w.store.mu.Unlock()
 	if wasPending {
 		w.stagedBytes += w.store.stageTombstone(w.batch, tombstone)
 	}
-
-	slot := w.buffers.eventAllocator.allocate()
-	slot.kv.Key, slot.kv.Value, slot.kv.Lease = key, value, lease
-	slot.kv.CreateRevision, slot.kv.ModRevision, slot.kv.Version = c.CreateRev, at.Main, c.Version
 	w.stageRow(at, slot)
 	w.addWatchEvent(slot, mvccpb.Event_PUT, c)
 	return c.PrevLease
@@ -166,7 +167,7 @@ func (w *Writer) stageRow(at keyindex.Revision, slot *eventWithKV) {
 	row := w.buffers.rowCopier.encodeRow(&slot.kv)
 	w.buffers.scratchKey = appendRowKey(w.buffers.scratchKey[:0], w.store.prefix, at)
 	w.batch.PutWithoutCopy(engine.RevisionsSpace, w.buffers.scratchKey, row)
-	w.stagedBytes += rowSizeBytes(w.buffers.scratchKey, row)
+	w.stagedBytes += rowSizeBytes(at, slot.kv.Key)
 	w.stagedRows = append(w.stagedRows, stagedRow{at, &slot.kv})
 }
 
@@ -332,7 +333,6 @@ func (w *Writer) LoadPrevValues(maxBytes int) (bytes int, err error) {
 		return bytes, err
 	}
 	w.prevKVFetcher.reset()
-	w.store.maybeStageSizeRecord(w.batch, sizeRecord{rev: w.rev, finishedCompactRev: w.store.finishedCompactRev.Load(), totalRowBytes: w.store.RowBytes() + w.stagedBytes})
 	return bytes, nil
 }
 

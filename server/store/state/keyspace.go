@@ -104,6 +104,9 @@ func openKeyspace(o Options, g *groupState, id KeyspaceID, s *storedState, kv *m
 	}
 	leases = k.leases
 	kv.OnLeaseDetach(func(id int64, key []byte) { leases.DetachKey(lease.ID(id), key) })
+	if o.HashCompactions {
+		kv.EnableCompactionHashes()
+	}
 	if o.LeaseObserver != nil {
 		k.leases.SetObserver(o.LeaseObserver)
 	}

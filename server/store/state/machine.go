@@ -41,6 +41,8 @@ type Options struct {
 	// revocations of a keyspace. BackgroundStep writes the tombstones of further deletes. Responses do not
 	// depend on this limit. The default is defaultMaxTombstonesPerBatch.
 	MaxTombstonesPerBatch int
+	// HashCompactions makes each compaction hash its keyspace; see mvcc.Store.EnableCompactionHashes.
+	HashCompactions bool
 }
 
 // CompactionStats counts finished compactions and the rows that they removed.

@@ -3,7 +3,6 @@ package system
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -61,13 +60,6 @@ func testLarge(t *testing.T, engine string) {
 		again.TotalStats.P99Micros, compacted.Round(time.Millisecond), p99, scanned.Round(time.Millisecond), float64(writtenBytes(t, m))/logical)
 	checkPeakMemory(t, m, "loaded")
 
-	// A shutdown during a compaction writes no index checkpoint, and the next start would read all rows.
-	member.Eventually(t, 10*time.Minute, func() error {
-		if text := member.HTTPGet(t, "http://"+m.ClientAddr+"/metrics"); !strings.Contains(text, "compaction_total_duration_milliseconds_count 1\n") {
-			return errors.New("the compaction goes on")
-		}
-		return nil
-	})
 	m.Terminate()
 	began = time.Now()
 	startAndWait(t, m)

@@ -22,15 +22,16 @@ import (
 //	key     = length of the prefix shared with the previous key in the block |
 //	          length of the suffix | suffix | newest | older*
 //	newest  = flags 1 | main | sub, if entryFlagHasSubRev | for a live key: main - created,
-//	          version; lease, if entryFlagHasLease | number of older, if entryFlagHasOlderRevs
-//	older   = main of the next newer revision - main | sub << 1, 1 for a tombstone
+//	          version, row bytes; lease, if entryFlagHasLease | number of older, if entryFlagHasOlderRevs
+//	older   = main of the next newer revision - main | sub << 1, 1 for a tombstone |
+//	          row bytes, except for a tombstone
 //
 // Keys are strictly ascending, and the revisions of a key strictly descending. The header's crc is the
 // CRC-32C of the preceding fields, and a block's crc that of its size and keys. sum is the CRC-32C of all
-// block crcs.
+// block crcs. Version 1 lacked the row bytes; such a checkpoint is ignored, and the index is rebuilt.
 const (
 	checkpointMagic   = "MSINDEX\n"
-	checkpointVersion = 1
+	checkpointVersion = 2
 
 	checkpointHeaderBytes = 60
 	blockHeaderBytes      = 8
@@ -62,6 +63,7 @@ type CheckpointHeader struct {
 	KeyspacePrefix uint32
 	// AppliedIndex and AppliedTerm identify the last applied Raft entry.
 	AppliedIndex, AppliedTerm uint64
+	// CompactRevision is the latest compaction that had finished.
 	Revision, CompactRevision int64
 
 	keyCount uint64

@@ -43,6 +43,7 @@ func (k *checkpointEntry) appendWithoutOlderRevs(b, last []byte, older int) []by
 	if !k.newestRev.Tombstone {
 		b = binary.AppendUvarint(b, uint64(k.newestRev.Main-k.createRev))
 		b = binary.AppendUvarint(b, uint64(k.version))
+		b = binary.AppendUvarint(b, uint64(k.newestRev.RowBytes))
 	}
 	if k.lease != 0 {
 		b = binary.AppendUvarint(b, uint64(k.lease))
@@ -59,9 +60,9 @@ func appendOlderRevision(b []byte, newer int64, at Revision) []byte {
 	b = binary.AppendUvarint(b, uint64(newer-at.Main))
 	sub := uint64(at.Sub) << 1
 	if at.Tombstone {
-		sub |= 1
+		return binary.AppendUvarint(b, sub|1)
 	}
-	return binary.AppendUvarint(b, sub)
+	return binary.AppendUvarint(binary.AppendUvarint(b, sub), uint64(at.RowBytes))
 }
 
 func (k *checkpointEntry) encodeFlags(older int) (flags byte) {
@@ -102,6 +103,7 @@ func (d *checkpointEntryDecoder) readEntry(k *checkpointEntry, first bool) {
 	}
 	if !k.newestRev.Tombstone {
 		k.createRev, k.version = k.newestRev.Main-int64(d.readUvarint()), int64(d.readUvarint())
+		k.newestRev.RowBytes = uint32(d.readLength(math.MaxInt32))
 	}
 	if flags&entryFlagHasLease != 0 {
 		k.lease = int64(d.readUvarint())
@@ -117,6 +119,9 @@ func (d *checkpointEntryDecoder) readOlderRevisions(k *checkpointEntry) {
 	for n := d.readLength(len(d.remaining)); n > 0 && !d.failed; n-- {
 		back, sub := d.readInt64(), d.readInt64()
 		at := Revision{Main: newer.Main - back, Sub: uint32(sub >> 1), Tombstone: sub&1 != 0}
+		if !at.Tombstone {
+			at.RowBytes = uint32(d.readLength(math.MaxInt32))
+		}
 		d.failed = d.failed || at.Main < 0 || sub>>1 > MaxSubRevision || !at.Before(newer)
 		k.olderRevs = append(k.olderRevs, at)
 		newer = at

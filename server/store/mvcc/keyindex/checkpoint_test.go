@@ -36,6 +36,7 @@ func changedIndex(seed uint64, commands int) (x *Index, rows []row, rev int64) {
 				continue
 			}
 			lease := max(0, r.Int64N(12)-8)
+			at.RowBytes = r.Uint32N(20_000)
 			c := x.Put(key, at, lease)
 			rows = append(rows, row{key, at, c.CreateRev, c.Version, lease})
 		}
@@ -281,7 +282,7 @@ func FuzzImage(f *testing.F) {
 	x, _, rev := changedIndex(2, 40)
 	checkpoint := imageOf(f, x, rev)
 	f.Add(checkpoint[checkpointHeaderBytes+blockHeaderBytes:len(checkpoint)-blockHeaderBytes], uint64(x.Len()))
-	f.Add([]byte{0, 1, 'a', 0, 2, 0, 1, 0, 1, 'b', 1, 3}, uint64(2))
+	f.Add([]byte{0, 1, 'a', 0, 2, 0, 1, 9, 0, 1, 'b', 1, 3}, uint64(2))
 	f.Fuzz(func(t *testing.T, keys []byte, count uint64) {
 		var b bytes.Buffer
 		h := headerOf(rev)

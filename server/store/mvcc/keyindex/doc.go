@@ -1,5 +1,5 @@
 // Package keyindex is the in-memory key index of package mvcc, the counterpart of etcd's treeIndex. It keeps
-// the keys in order, with the revisions and the lease of each, but no values. It is rebuilt at every start,
+// the keys in order, with the revisions, row sizes and lease of each, but no values. It is rebuilt at every start,
 // from the stored rows or from an index checkpoint.
 //
 // # Layout

@@ -16,6 +16,9 @@ type Revision struct {
 	Sub  uint32
 	// Tombstone is set when the revision deleted the key.
 	Tombstone bool
+	// RowBytes is the length of the stored row, so that a compaction need not read a row to know how much
+	// space it frees. It is 0 for a tombstone, and is not part of the revision's identity.
+	RowBytes uint32
 }
 
 // Before reports whether a is older than b.
@@ -108,7 +111,7 @@ func (x *Index) NthRevision(id KeyID, i int) Revision { return x.keyTable.nthRev
 // Pass the positions to NthRevision to get the revisions.
 func (x *Index) RevisionPositionsSince(id KeyID, rev int64) (first, end int) {
 	r := x.record(id)
-	if r.newestMainRev < rev {
+	if r.newestMainRev() < rev {
 		return 0, 0
 	}
 	return x.keyTable.countRevisionsUpTo(r, rev-1), x.keyTable.revisionCount(r)
@@ -117,7 +120,7 @@ func (x *Index) RevisionPositionsSince(id KeyID, rev int64) (first, end int) {
 // VisibleRevision returns the revision of a key that a read at rev sees, and whether the key exists at rev.
 func (x *Index) VisibleRevision(id KeyID, rev int64) (Revision, bool) {
 	r := x.record(id)
-	if r.newestMainRev <= rev {
+	if r.newestMainRev() <= rev {
 		if len(x.pendingDeletes) > 0 {
 			if d := x.pendingDeleteForKey(id); d != nil && d.FirstTombstoneRev.Main <= rev {
 				return Revision{}, false
@@ -194,6 +197,7 @@ func (x *Index) Publish() { x.tree.publish() }
 
 // KeyChange describes the effect of Put or Delete on a key.
 type KeyChange struct {
+	ID KeyID
 	// CreateRev and Version are the key's create revision and version after a put.
 	CreateRev, Version int64
 	// PrevRev is the key's revision before the current command, and supplies the previous value for the watch
@@ -209,10 +213,10 @@ type KeyChange struct {
 func (x *Index) Put(key []byte, at Revision, lease int64) KeyChange {
 	h := x.hashKey(key)
 	id := x.findWithHash(key, h)
-	c := KeyChange{CreateRev: at.Main, Version: 1}
+	c := KeyChange{ID: id, CreateRev: at.Main, Version: 1}
 	if id == 0 {
-		id, _ = x.addKey(key, h, at)
-		x.leases.set(id, lease)
+		c.ID, _ = x.addKey(key, h, at)
+		x.leases.set(c.ID, lease)
 		return c
 	}
 	r := x.record(id)
@@ -230,10 +234,13 @@ func (x *Index) Put(key []byte, at Revision, lease int64) KeyChange {
 	return c
 }
 
+// SetNewestRowBytes sets the RowBytes of a key's latest revision, which depend on what Put has returned.
+func (x *Index) SetNewestRowBytes(id KeyID, n uint32) { x.record(id).newestRowBytes = n }
+
 // Delete adds a tombstone to a live key.
 func (x *Index) Delete(id KeyID, at Revision) KeyChange {
 	r := x.record(id)
-	var c KeyChange
+	c := KeyChange{ID: id}
 	c.PrevRev, c.HasPrevRev = x.VisibleRevision(id, at.Main-1)
 	c.PrevLease = x.Lease(id)
 	x.keyTable.appendRevision(r, at, 0, 0)

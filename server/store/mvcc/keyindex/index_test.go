@@ -196,7 +196,7 @@ func TestRevisionsOfAKey(t *testing.T) {
 		for range 300 {
 			if rnd.IntN(4) > 0 || len(model) == 1 {
 				main += int64(rnd.IntN(3)) + 1
-				at := Revision{Main: main, Sub: uint32(rnd.IntN(3)), Tombstone: rnd.IntN(3) == 0}
+				at := Revision{Main: main, Sub: uint32(rnd.IntN(3)), Tombstone: rnd.IntN(3) == 0, RowBytes: rnd.Uint32()}
 				keys.appendRevision(r, at, main, int64(len(model)))
 				if created, version := keys.createRevAndVersion(r); created != main || version != int64(len(model)) {
 					t.Fatalf("created at %d, version %d, want %d and %d", created, version, main, len(model))

@@ -9,13 +9,13 @@ import (
 // arena (keyRecord.historyRef), little endian:
 //
 //	created 8 | version 8 | number of older revisions 4 | older revisions
-//	older revision = main 8 | sub and tombstoneBit 4
+//	older revision = main 8 | sub and tombstoneBit 4 | row bytes 4
 //
 // Older revisions are in ascending order. The block has capacity for olderRevisionCapacity of them.
 const (
 	historyHeaderBytes   = 20
 	olderRevCountOffset  = 16
-	encodedRevisionBytes = 12
+	encodedRevisionBytes = 16
 
 	// tombstoneBit is set in a stored sub revision if the revision is a tombstone.
 	tombstoneBit = 1 << 31
@@ -23,12 +23,13 @@ const (
 
 // keyRecord is the fixed-size, pointer-free index entry of a key.
 type keyRecord struct {
-	// newestMainRev is the main part of the key's latest revision, which may belong to the write batch in
-	// progress.
-	newestMainRev int64
+	// newestMainLow and newestMainHigh are the main part of the key's latest revision, which may belong to
+	// the write batch in progress. The alignment of an int64 would pad the record by four bytes.
+	newestMainLow, newestMainHigh uint32
 	// newestSubRev is the sub revision of the key's latest revision, with tombstoneBit set if the key is
 	// deleted.
-	newestSubRev uint32
+	newestSubRev   uint32
+	newestRowBytes uint32
 	// keyRef is the arena block with the key's bytes.
 	keyRef arenaRef
 	// nextInBucket is the link to the next key in the same bucket of the hash table.
@@ -38,14 +39,19 @@ type keyRecord struct {
 	historyRef arenaRef
 }
 
+func (r *keyRecord) newestMainRev() int64 {
+	return int64(r.newestMainHigh)<<32 | int64(r.newestMainLow)
+}
+
 func (r *keyRecord) newestRevision() Revision {
-	return Revision{Main: r.newestMainRev, Sub: r.newestSubRev &^ tombstoneBit, Tombstone: r.newestSubRev&tombstoneBit != 0}
+	return Revision{Main: r.newestMainRev(), Sub: r.newestSubRev &^ tombstoneBit, Tombstone: !r.isLive(), RowBytes: r.newestRowBytes}
 }
 
 func (r *keyRecord) isLive() bool { return r.newestSubRev&tombstoneBit == 0 }
 
 func (r *keyRecord) setNewestRevision(at Revision) {
-	r.newestMainRev, r.newestSubRev = at.Main, at.subWithTombstoneBit()
+	r.newestMainLow, r.newestMainHigh = uint32(at.Main), uint32(at.Main>>32)
+	r.newestSubRev, r.newestRowBytes = at.subWithTombstoneBit(), at.RowBytes
 }
 
 // subWithTombstoneBit returns the sub revision combined with tombstoneBit.
@@ -58,7 +64,8 @@ func (a Revision) subWithTombstoneBit() uint32 {
 
 // keyTable stores the records, their keys and their older revisions.
 type keyTable struct {
-	records slab[keyRecord, [256]keyRecord]
+	// A chunk of 292 records fills the 8 KiB size class of Go's allocator.
+	records slab[keyRecord, [292]keyRecord]
 	arena   arena
 	// scratchKeyBuffer holds the result of the last keyBytes call.
 	scratchKeyBuffer []byte
@@ -84,7 +91,7 @@ func (t *keyTable) removeRecord(id KeyID) {
 // createRevAndVersion returns the create revision and the version of a key. They are meaningless for a deleted key.
 func (t *keyTable) createRevAndVersion(r *keyRecord) (created, version int64) {
 	if r.historyRef == 0 {
-		return r.newestMainRev, 1
+		return r.newestMainRev(), 1
 	}
 	b := t.arena.blockBytes(r.historyRef, historyHeaderBytes)
 	return int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint64(b[8:]))
@@ -93,7 +100,7 @@ func (t *keyTable) createRevAndVersion(r *keyRecord) (created, version int64) {
 // setCreateRevAndVersion sets the create revision and the version of a live key.
 func (t *keyTable) setCreateRevAndVersion(r *keyRecord, created, version int64) {
 	if r.historyRef == 0 {
-		if created == r.newestMainRev && version == 1 {
+		if created == r.newestMainRev() && version == 1 {
 			return
 		}
 		t.resizeOlderRevisions(r, 0, 0)
@@ -118,6 +125,7 @@ func (t *keyTable) appendRevision(r *keyRecord, at Revision, created, version in
 func putOlderRevision(b []byte, at Revision) {
 	binary.LittleEndian.PutUint64(b, uint64(at.Main))
 	binary.LittleEndian.PutUint32(b[8:], at.subWithTombstoneBit())
+	binary.LittleEndian.PutUint32(b[12:], at.RowBytes)
 }
 
 // removeOldestRevisions removes the n oldest revisions. It requires n <= olderRevisionCount(r), so the latest
@@ -128,7 +136,7 @@ func (t *keyTable) removeOldestRevisions(r *keyRecord, n int) {
 	}
 	left := t.olderRevisionCount(r) - n
 	created, version := t.createRevAndVersion(r)
-	if left == 0 && (!r.isLive() || created == r.newestMainRev && version == 1) {
+	if left == 0 && (!r.isLive() || created == r.newestMainRev() && version == 1) {
 		t.freeHistory(r)
 		return
 	}
@@ -233,13 +241,14 @@ func decodeNthOlderRevision(older []byte, i int) Revision {
 		Main:      int64(binary.LittleEndian.Uint64(b)),
 		Sub:       sub &^ tombstoneBit,
 		Tombstone: sub&tombstoneBit != 0,
+		RowBytes:  binary.LittleEndian.Uint32(b[12:]),
 	}
 }
 
 // countRevisionsUpTo returns the number of revisions whose main revision is at most rev.
 func (t *keyTable) countRevisionsUpTo(r *keyRecord, rev int64) int {
 	n := t.olderRevisionCount(r)
-	if r.newestMainRev <= rev {
+	if r.newestMainRev() <= rev {
 		return n + 1
 	}
 	b := t.encodedOlderRevisions(r)

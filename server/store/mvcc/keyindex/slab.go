@@ -2,7 +2,7 @@ package keyindex
 
 // slabChunk is the type of the arrays in which a slab stores its values. Large value types use the short
 // array, so that an index with few keys uses little memory.
-type slabChunk[T any] interface{ ~[256]T | ~[4]T }
+type slabChunk[T any] interface{ ~[292]T | ~[256]T | ~[4]T }
 
 // slab stores values of one type and addresses them by ID, starting at 1, so the garbage collector has no
 // pointers to follow. Chunks never move, so a *T stays valid when values are added.
