@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
@@ -75,7 +76,11 @@ func findLeader(ctx context.Context, members []*member) (leader *member, others 
 }
 
 func (m *member) dial() (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+m.clientAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	creds := insecure.NewCredentials()
+	if m.tls != nil {
+		creds = credentials.NewTLS(m.tls.config)
+	}
+	return grpc.NewClient("passthrough:///"+m.clientAddr, grpc.WithTransportCredentials(creds))
 }
 
 // measureOutage calls disrupt, and returns the longest gap between two acknowledged puts afterwards.

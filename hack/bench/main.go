@@ -31,6 +31,8 @@ type settings struct {
 	Disks     []string `json:"disks"`
 	Client    string   `json:"client"`
 	Pin       bool     `json:"pin"`
+	Pods      int      `json:"pods"`
+	TLS       bool     `json:"tls"`
 	diskDir   string
 	outDir    string
 }
@@ -70,6 +72,8 @@ func parse(args []string) (s settings, err error) {
 	disks := fs.String("disk", diskTmpfs, diskTmpfs+", "+diskReal+" or both")
 	fs.StringVar(&s.Client, "client", "lean", "lean or grpc")
 	fs.BoolVar(&s.Pin, "pin", false, "pin the servers to core 0 and the load generator to core 1")
+	fs.IntVar(&s.Pods, "pods", 50_000, "number of pods in the "+podsWorkload+" workload")
+	fs.BoolVar(&s.TLS, "tls", false, "use mTLS for clients and peers in the "+podsWorkload+" workload")
 	fs.StringVar(&s.diskDir, "disk-folder", "dist/bench", "parent of the data directories with -disk="+diskReal)
 	fs.StringVar(&s.outDir, "out", "dist/bench", "directory for the results")
 	if err := fs.Parse(args); err != nil {
@@ -112,6 +116,10 @@ func (s *settings) validate() error {
 		return invalid("rounds", s.Rounds, "1 or more")
 	case s.Seconds < 0.1:
 		return invalid("seconds", s.Seconds, "0.1 or more")
+	case s.Pods < minPods:
+		return invalid("pods", s.Pods, fmt.Sprint(minPods, " or more"))
+	case s.TLS && !slices.Equal(s.Workloads, []string{podsWorkload}):
+		return invalid("tls", s.TLS, "false unless -workload="+podsWorkload)
 	case s.Client != "lean" && s.Client != "grpc":
 		return invalid("client", s.Client, "lean or grpc")
 	}
@@ -132,6 +140,13 @@ func (s *settings) servers(workload string) []server {
 			flags = append(flags, "--keyspace-domain="+keyspaceDomain)
 		}
 		list = append(list, server{name: "metastore " + e, binary: s.MetaStore, flags: flags, hasKeyspaces: true})
+	}
+	if workload == podsWorkload {
+		// The quota leaves space for the history and for etcd's fragmentation. It overrides commonFlags.
+		quota := fmt.Sprint("--quota-backend-bytes=", max(8<<30, 5*meanPodBytes*int64(s.Pods)))
+		for i := range list {
+			list[i].flags = append(list[i].flags, quota)
+		}
 	}
 	if s.Bare != "" && strings.HasPrefix(workload, "put-") {
 		list = append(list, server{name: "grpc-go alone", binary: s.Bare})

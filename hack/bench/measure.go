@@ -26,6 +26,8 @@ type report struct {
 		RSSPeakBytes float64 `json:"rssPeakBytes"`
 	} `json:"server"`
 	Figures []figure `json:"figures,omitempty"`
+	// Refused names the figures that have no value, because the server refused the request.
+	Refused []string `json:"refused,omitempty"`
 	// WrittenBytes and DataBytes are measured by this command. WrittenBytes is all data written to the device
 	// during the run and its setup, including by other processes. DataBytes is the final size of the data
 	// directories.
@@ -52,6 +54,11 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	if s.TLS {
+		if srv.tls, err = newMutualTLS(filepath.Join(dir, "tls")); err != nil {
+			return nil, err
+		}
+	}
 	members, err := srv.start(ctx, c.Members, dir, s.Pin)
 	defer func() { stop(members) }() // runs before the directory is removed
 	if err != nil {
@@ -61,7 +68,12 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 	if err != nil {
 		return nil, err
 	}
-	if r, err = s.load(ctx, members, workloadArgs(c.Workload), dir); err != nil {
+	if c.Workload == podsWorkload {
+		r, err = measurePods(ctx, members, s.Pods)
+	} else {
+		r, err = s.load(ctx, members, workloadArgs(c.Workload), dir)
+	}
+	if err != nil {
 		return nil, err
 	}
 	after, err := deviceBytesWritten(dir)

@@ -93,7 +93,11 @@ func (r *results) fillMedians() {
 func (r *results) print(out io.Writer) error {
 	r.fillMedians()
 	for _, c := range r.Comparisons {
-		fmt.Fprintf(out, "\n%s on %s, members %d; medians of %d runs of %g s (ratio to etcd in parentheses)\n", c.Workload, c.Disk, c.Members, r.Settings.Rounds, r.Settings.Seconds)
+		size := fmt.Sprintf("of %g s", r.Settings.Seconds)
+		if c.Workload == podsWorkload {
+			size = fmt.Sprintf("with %d pods, mTLS %t", r.Settings.Pods, r.Settings.TLS)
+		}
+		fmt.Fprintf(out, "\n%s on %s, members %d; medians of %d runs %s (ratio to etcd in parentheses)\n", c.Workload, c.Disk, c.Members, r.Settings.Rounds, size)
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 		fmt.Fprintln(w, "\tops/s\tp50\tp99\tserver CPU/op\tpeak RSS\twritten\tdata\tclient CPU/op\t")
 		etcd := c.Servers[0].Median
@@ -118,9 +122,41 @@ func (r *results) print(out io.Writer) error {
 		if err := w.Flush(); err != nil { // Flush also reports earlier write errors
 			return err
 		}
-		c.printFigures(out)
+		if c.Workload != podsWorkload {
+			c.printFigures(out)
+		} else if err := c.printFigureTable(out); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// printFigureTable prints a row per figure and a column per server. All servers must have the same figures.
+func (c *comparison) printFigureTable(out io.Writer) error {
+	servers := slices.DeleteFunc(slices.Clone(c.Servers), func(s serverResults) bool { return s.Median == nil })
+	if len(servers) == 0 {
+		return nil
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w)
+	for _, s := range servers {
+		fmt.Fprint(w, "\t", s.Name)
+	}
+	for i, f := range servers[0].Runs[0].Figures {
+		fmt.Fprint(w, "\n", f.Name)
+		var base *medians
+		for _, s := range servers {
+			text := withRatio(fmt.Sprintf("%.4g %s", s.Median.Figures[i], f.Unit), s.Median, base, func(m *medians) float64 { return m.Figures[i] })
+			if slices.ContainsFunc(s.Runs, func(r report) bool { return slices.Contains(r.Refused, f.Name) }) {
+				text = "refused"
+			} else if s.Name == c.Servers[0].Name {
+				base = s.Median
+			}
+			fmt.Fprint(w, "\t", text)
+		}
+	}
+	fmt.Fprintln(w)
+	return w.Flush()
 }
 
 func (c *comparison) printFigures(out io.Writer) {

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	startTimeout = 30 * time.Second
+	// startTimeout allows for etcd, which reads its whole database when it restarts.
+	startTimeout = 15 * time.Minute
 	stopTimeout  = 10 * time.Second
 	// pollInterval is the interval between health checks.
 	pollInterval = 20 * time.Millisecond
@@ -28,7 +29,8 @@ const (
 type server struct {
 	name, binary string
 	flags        []string
-	hasKeyspaces bool // true for MetaStore
+	hasKeyspaces bool       // true for MetaStore
+	tls          *mutualTLS // nil for plaintext
 }
 
 // commonFlags are passed to every server.
@@ -40,6 +42,8 @@ var commonFlags = []string{
 // member is a running server process.
 type member struct {
 	clientAddr, dir string
+	healthURL       string
+	tls             *mutualTLS // nil for plaintext
 	cmd             *exec.Cmd
 	exited          chan struct{} // closed when the process has exited
 }
@@ -54,18 +58,29 @@ func (s *server) start(ctx context.Context, n int, dir string, pin bool) ([]*mem
 	for i := range addrs {
 		addrs[i] = freeport.On("127.0.0.1")
 	}
+	scheme := "http://"
+	if s.tls != nil {
+		scheme = "https://"
+	}
 	var cluster []string
 	for i := range n {
-		cluster = append(cluster, fmt.Sprintf("m%d=http://%s", i, addrs[n+i]))
+		cluster = append(cluster, fmt.Sprintf("m%d=%s%s", i, scheme, addrs[n+i]))
 	}
 	var list []*member
 	for i := range n {
-		m := &member{clientAddr: addrs[i], dir: filepath.Join(dir, fmt.Sprint("m", i)), exited: make(chan struct{})}
-		client, peer := "http://"+addrs[i], "http://"+addrs[n+i]
+		m := &member{clientAddr: addrs[i], tls: s.tls, dir: filepath.Join(dir, fmt.Sprint("m", i)), exited: make(chan struct{})}
+		client, peer := scheme+addrs[i], scheme+addrs[n+i]
 		argv := append([]string{s.binary, fmt.Sprintf("--name=m%d", i), "--data-dir=" + m.dir,
 			"--listen-client-urls=" + client, "--advertise-client-urls=" + client,
 			"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer,
 			"--initial-cluster=" + strings.Join(cluster, ",")}, commonFlags...)
+		m.healthURL = client + "/health"
+		if s.tls != nil {
+			// If HTTP and gRPC share a TLS port, etcd serves gRPC through net/http, which is slower.
+			httpURL := scheme + freeport.On("127.0.0.1")
+			m.healthURL = httpURL + "/health"
+			argv = append(append(argv, s.tls.flags...), "--listen-client-http-urls="+httpURL)
+		}
 		m.cmd = command(context.Background(), pin, serverCore, append(argv, s.flags...))
 		if err := m.run(m.dir + ".log"); err != nil {
 			return list, err
@@ -135,11 +150,15 @@ func (m *member) waitHealthy(ctx context.Context) error {
 }
 
 func (m *member) healthy(ctx context.Context) bool {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.clientAddr+"/health", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, m.healthURL, nil)
 	if err != nil {
 		return false
 	}
-	resp, err := http.DefaultClient.Do(request)
+	client := http.DefaultClient
+	if m.tls != nil {
+		client = m.tls.httpClient
+	}
+	resp, err := client.Do(request)
 	if err != nil {
 		return false
 	}

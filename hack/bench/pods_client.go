@@ -1,0 +1,286 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+)
+
+const (
+	podWriters, podConnections = 64, 6
+	podsPerNode                = 10
+	// A round of churn has one step per podsPerStep pods. A step deletes and recreates one pod, updates
+	// updatesPerStep other pods, creates eventsPerStep events and renews renewalsPerStep node leases.
+	podsPerStep, updatesPerStep, eventsPerStep, renewalsPerStep = 10, 4, 2, 12
+	// eventsPerLease is kube-apiserver's default for the number of objects that share an etcd lease.
+	eventsPerLease = 1000
+	// eventTTLSeconds is longer than any run, because watchers expect only the client's own writes.
+	eventTTLSeconds = 7 * 24 * 3600
+)
+
+var anyResponseSize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
+
+// apiServer sends the requests that kube-apiserver sends, and verifies the responses. Only one of its
+// operations runs at a time, and during that operation each object has at most one writer.
+type apiServer struct {
+	conns       []*grpc.ClientConn
+	pods, nodes []object
+	rng         *rand.Rand
+
+	mu            sync.Mutex // guards the fields below during concurrent writes
+	revision      int64      // of the latest write
+	latencyMicros *hdrhistogram.Histogram
+}
+
+func newAPIServer(pods int) *apiServer {
+	nodesPerWriter := max(1, pods/podsPerNode/podWriters)
+	return &apiServer{
+		pods: make([]object, pods), nodes: make([]object, nodesPerWriter*podWriters), rng: rand.New(rand.NewPCG(1, 0)),
+		revision: 1, latencyMicros: hdrhistogram.New(1, time.Hour.Microseconds(), 3),
+	}
+}
+
+// connect replaces the connections with new ones, which are spread over the members.
+func (a *apiServer) connect(members []*member) error {
+	a.close()
+	for i := range podConnections {
+		conn, err := members[i%len(members)].dial()
+		if err != nil {
+			return err
+		}
+		a.conns = append(a.conns, conn)
+	}
+	return nil
+}
+
+func (a *apiServer) close() {
+	for _, conn := range a.conns {
+		_ = conn.Close() // fails only if the connection is already closed
+	}
+	a.conns = nil
+}
+
+// fill creates all pods, in random key order.
+func (a *apiServer) fill(ctx context.Context) error {
+	order := a.rng.Perm(len(a.pods))
+	return a.runSteps(ctx, len(order), map[string]int{podPrefix: 1}, func(ctx context.Context, n int) error {
+		return a.putPod(ctx, order[n], &a.pods[order[n]])
+	})
+}
+
+// renewAll writes every node lease once for each of its pods.
+func (a *apiServer) renewAll(ctx context.Context) error {
+	return a.runSteps(ctx, len(a.nodes)*podsPerNode, map[string]int{nodeLeasePrefix: 1}, a.renew)
+}
+
+// churn runs one round of churn on randomly chosen pods.
+func (a *apiServer) churn(ctx context.Context) error {
+	order, steps, round := a.rng.Perm(len(a.pods)), len(a.pods)/podsPerStep, a.revision
+	leases := make([]int64, steps*eventsPerStep/eventsPerLease+1)
+	for i := range leases {
+		r, err := pb.NewLeaseClient(a.conns[0]).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: eventTTLSeconds})
+		if err != nil {
+			return err
+		}
+		leases[i] = r.ID
+	}
+	writes := map[string]int{podPrefix: 2 + updatesPerStep, eventPrefix: eventsPerStep, nodeLeasePrefix: renewalsPerStep}
+	return a.runSteps(ctx, steps, writes, func(ctx context.Context, n int) error {
+		pods := order[n*podsPerStep:][:1+updatesPerStep]
+		err := a.write(ctx, n, podPrefix+podName(pods[0]), &a.pods[pods[0]], nil)
+		for i := 0; i < len(pods) && err == nil; i++ {
+			err = a.putPod(ctx, pods[i], &a.pods[pods[i]])
+		}
+		for i := 0; i < eventsPerStep && err == nil; i++ {
+			key, event := fmt.Sprintf("%s%s.%016x", eventPrefix, podName(pods[i]), round), &object{writes: int(round)}
+			err = a.write(ctx, n, key, event, &pb.PutRequest{Value: event.value(pods[i], eventBytes), Lease: leases[n*eventsPerStep/eventsPerLease]})
+		}
+		for i := 0; i < renewalsPerStep && err == nil; i++ {
+			err = a.renew(ctx, (n/podWriters*renewalsPerStep+i)*podWriters+n%podWriters)
+		}
+		return err
+	})
+}
+
+// runSteps runs step n on writer n%podWriters. writesPerStep holds a step's number of writes by resource
+// prefix. Each of those resources has a watch, and runSteps returns when the watches have received all events.
+func (a *apiServer) runSteps(ctx context.Context, steps int, writesPerStep map[string]int, step func(context.Context, int) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	group, ctx := errgroup.WithContext(ctx)
+	a.latencyMicros.Reset()
+	for i, prefix := range []string{podPrefix, nodeLeasePrefix, eventPrefix} {
+		if writesPerStep[prefix] == 0 {
+			continue
+		}
+		stream, err := pb.NewWatchClient(a.conns[i]).Watch(ctx, anyResponseSize)
+		if err == nil {
+			err = createWatch(stream, &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: prefixEnd(prefix), StartRevision: a.revision + 1, PrevKv: true})
+		}
+		if err != nil {
+			cancel()
+			return errors.Join(err, group.Wait())
+		}
+		group.Go(func() error { return receiveEvents(stream, steps*writesPerStep[prefix]) })
+	}
+	for writer := range podWriters {
+		group.Go(func() (err error) {
+			for n := writer; n < steps && err == nil; n += podWriters {
+				err = step(ctx, n)
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// receiveEvents receives count events, and verifies their order and that they have their previous values.
+func receiveEvents(stream pb.Watch_WatchClient, count int) error {
+	for revision := int64(0); count > 0; {
+		r, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if r.Canceled {
+			return fmt.Errorf("the server canceled a watch: %s", r.CancelReason)
+		}
+		for _, e := range r.Events {
+			created, deleted := e.Kv.GetVersion() == 1, e.Type == mvccpb.Event_DELETE
+			if count--; count < 0 || e.Kv.GetModRevision() <= revision ||
+				created != (len(e.PrevKv.GetValue()) == 0) || deleted != (len(e.Kv.GetValue()) == 0) {
+				return fmt.Errorf("incorrect response: the event for %s after revision %d is unexpected or incomplete", e.Kv.GetKey(), revision)
+			}
+			revision = e.Kv.ModRevision
+		}
+	}
+	return nil
+}
+
+func (a *apiServer) putPod(ctx context.Context, index int, pod *object) error {
+	pod.writes++
+	return a.write(ctx, index, podPrefix+podName(index), pod, &pb.PutRequest{Value: pod.value(index, podBytes(index))})
+}
+
+// renew writes a node lease. Only writer n%podWriters may call it.
+func (a *apiServer) renew(ctx context.Context, n int) error {
+	n %= len(a.nodes)
+	node := &a.nodes[n]
+	node.writes++
+	key := fmt.Sprintf("%skube-node-lease/node-%016x", nodeLeasePrefix, hash(n, -4))
+	return a.write(ctx, n, key, node, &pb.PutRequest{Value: node.value(-1-n, nodeLeaseBytes)})
+}
+
+// write sends kube-apiserver's transaction for a put, or for a delete if put is nil. n selects the connection.
+func (a *apiServer) write(ctx context.Context, n int, name string, o *object, put *pb.PutRequest) error {
+	key := []byte(name)
+	op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
+	if put != nil {
+		put.Key, op.Request = key, &pb.RequestOp_RequestPut{RequestPut: put}
+	}
+	txn := &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: o.modRevision}}},
+		Success: []*pb.RequestOp{op},
+	}
+	if o.modRevision != 0 { // kube-apiserver's creates have no failure branch
+		txn.Failure = []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}}
+	}
+	start := time.Now()
+	r, err := pb.NewKVClient(a.conns[n%len(a.conns)]).Txn(ctx, txn)
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	revision := r.Header.GetRevision()
+	if !r.Succeeded || revision <= o.modRevision {
+		return fmt.Errorf("incorrect response: the only writer of %s could not replace revision %d", name, o.modRevision)
+	}
+	if o.modRevision = revision; put == nil {
+		o.modRevision = 0
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.revision = max(a.revision, revision)
+	return a.latencyMicros.RecordValue(time.Since(start).Microseconds())
+}
+
+// list lists all pods in pages. It updates the last pod after the first page, so that the server must read the
+// other pages at an older revision.
+func (a *apiServer) list(ctx context.Context, limit int) error {
+	revision, last := a.revision, len(a.pods)-1
+	updated := a.pods[last]
+	defer func() { a.pods[last] = updated }()
+	err := a.page(ctx, 0, limit, 0)
+	if err == nil {
+		err = a.putPod(ctx, last, &updated)
+	}
+	for first := limit; first <= last && err == nil; first += limit {
+		err = a.page(ctx, first, limit, revision)
+	}
+	return err
+}
+
+// page reads up to limit pods, starting at index first.
+func (a *apiServer) page(ctx context.Context, first, limit int, revision int64) error {
+	key := podPrefix
+	if first > 0 {
+		key += podName(first-1) + "\x00"
+	}
+	request := &pb.RangeRequest{Key: []byte(key), RangeEnd: prefixEnd(podPrefix), Limit: int64(limit), Revision: revision}
+	r, err := pb.NewKVClient(a.conns[0]).Range(ctx, request, anyResponseSize)
+	if err != nil {
+		return err
+	}
+	if left := len(a.pods) - first; len(r.Kvs) != min(limit, left) || r.Count != int64(left) || r.More != (left > limit) {
+		return fmt.Errorf("incorrect response: a page of the last %d pods has %d keys, count %d and more=%t", left, len(r.Kvs), r.Count, r.More)
+	}
+	return verifyPods(a.pods, first, r.Kvs)
+}
+
+// stream reads all pods with one RangeStream RPC.
+func (a *apiServer) stream(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := pb.NewKVClient(a.conns[0]).RangeStream(ctx, &pb.RangeRequest{Key: []byte(podPrefix), RangeEnd: prefixEnd(podPrefix)}, anyResponseSize)
+	received := 0
+	for err == nil {
+		var r *pb.RangeStreamResponse
+		if r, err = stream.Recv(); err == nil {
+			err = verifyPods(a.pods, received, r.RangeResponse.GetKvs())
+			received += len(r.RangeResponse.GetKvs())
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return err
+	}
+	if received != len(a.pods) {
+		return fmt.Errorf("incorrect response: the stream has %d of %d pods", received, len(a.pods))
+	}
+	return nil
+}
+
+// compact compacts the history before revision, and verifies that it is no longer served.
+func (a *apiServer) compact(ctx context.Context, revision int64, physical bool) error {
+	kv := pb.NewKVClient(a.conns[0])
+	if _, err := kv.Compact(ctx, &pb.CompactionRequest{Revision: revision, Physical: physical}); err != nil {
+		return err
+	}
+	_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(podPrefix), Revision: revision - 1})
+	if !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		return errors.Join(errors.New("incorrect response: a compacted revision is not reported as compacted"), err)
+	}
+	return nil
+}
+
+// prefixEnd returns the range end for a prefix that ends with a slash.
+func prefixEnd(prefix string) []byte { return []byte(prefix[:len(prefix)-1] + "0") }
