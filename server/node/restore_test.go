@@ -44,7 +44,7 @@ func emptySnapshot(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer snap.Close()
-	tmp, err := etcdsnap.NewStreamer(t.Context(), snap, nil)
+	tmp, err := etcdsnap.NewStreamer(t.Context(), snap)
 	if err != nil {
 		t.Fatal(err)
 	}

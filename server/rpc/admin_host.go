@@ -54,7 +54,9 @@ func (h defaultKeyspaceAdapter) ResponseFromProposalResult(result state.CommandR
 	return h.server.responseFromProposalResult(result, err)
 }
 
-func (h defaultKeyspaceAdapter) ActivityCounter() uint64 { return h.server.activityCounter() }
+func (h defaultKeyspaceAdapter) ActivityCounter() uint64 {
+	return h.server.codec.ReceivedBytes.Load() + h.server.backend.Status().AppliedIndex
+}
 
 func (h defaultKeyspaceAdapter) TenantServerFor(k *state.Keyspace) admin.TenantServer {
 	return tenantServerAdapter{h.server.keyspaceRouter.getOrCreateTenant(k)}

@@ -128,7 +128,7 @@ func (l localWatcher) runWatch(ctx context.Context, r watch.CreateRequest, c cha
 	if err := stream.CreateWatcher(ctx, r); err != nil {
 		return err
 	}
-	return stream.Run(ctx, nil, func(r watch.Response) error {
+	return stream.Run(ctx, func(r watch.Response) error {
 		if len(r.EventBatches) == 0 && r.CompactRevision == 0 {
 			return r.Err
 		}

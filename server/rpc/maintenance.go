@@ -145,14 +145,11 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 }
 
 const (
-	// hashCPUShare is the fraction of one core that hashing may use while other requests are being served. It
-	// is higher than for snapshots because clients wait for a hash with their normal request timeout.
-	hashCPUShare = 0.4
 	// maxConcurrentHashes limits how many keyspaces a member hashes concurrently.
 	maxConcurrentHashes = 4
 )
 
-// runThrottledHash calls hash with a limited CPU share, once no other hash of this keyspace is running and
+// runThrottledHash calls hash as background work, once no other hash of this keyspace is running and
 // the member is below maxConcurrentHashes. hash must call pause between its steps.
 func (s *maintenanceServer) runThrottledHash(ctx context.Context, duration prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
 	err := withSemaphoreSlot(ctx, s.hashLock, func() error {
@@ -160,7 +157,7 @@ func (s *maintenanceServer) runThrottledHash(ctx context.Context, duration prome
 			defer func(begin time.Time) { duration.Observe(time.Since(begin).Seconds()) }(time.Now())
 			k := s.backend.Keyspace()
 			return k.RetryWhileDeletePending(ctx, func() error {
-				pacer := pace.New(hashCPUShare, s.activityCounter)
+				pacer := pace.New()
 				return hash(k, func() error { return pacer.Pause(ctx) })
 			})
 		})

@@ -3,7 +3,6 @@ package rpc
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,20 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/store/watch"
+	"metastore.io/metastore/server/sys/pace"
 )
-
-// statusCounter counts the calls to Status, which pacers make to detect other activity.
-type statusCounter struct {
-	*member
-	asked atomic.Int64
-}
-
-func (w *statusCounter) Status() replica.Status {
-	w.asked.Add(1)
-	return w.member.Status()
-}
 
 // hashes returns functions that call the Hash and HashKV RPCs.
 func hashes(s *Server) map[string]func(context.Context) error {
@@ -36,7 +24,7 @@ func hashes(s *Server) map[string]func(context.Context) error {
 }
 
 func TestHashesArePaced(t *testing.T) {
-	b := &statusCounter{member: newMember(t, watch.Options{})}
+	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -47,12 +35,15 @@ func TestHashesArePaced(t *testing.T) {
 		}
 	}
 	for name, hash := range hashes(s) {
-		before := b.asked.Load()
+		select {
+		case <-pace.LongTaskSignal():
+		default:
+		}
 		if err := hash(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if n := b.asked.Load() - before; n < 4 {
-			t.Errorf("%s looks %d times whether others are served", name, n)
+		if len(pace.LongTaskSignal()) == 0 {
+			t.Errorf("%s never calls its Pacer", name)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"math"
-	"time"
 
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
@@ -38,7 +37,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	}
 	c := rangeStreamer{server: s.Server, ctx: stream.Context(), recheckPermission: authz.recheckAuthRevision, nextKey: r.Key, rangeEnd: r.RangeEnd, readRev: r.Revision, remainingKeyCount: r.Limit,
 		chunkRequestOptions: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
-	c.pacer = pace.NewWithCooldown(budget.LongReadCPUShare, s.activityCounter)
+	c.pacer = pace.New()
 	if c.remainingKeyCount <= 0 {
 		c.remainingKeyCount = math.MaxInt64
 	}
@@ -68,7 +67,7 @@ type rangeStreamer struct {
 	chunkKeyLimit       int64 // maximum number of keys in the next chunk; 0 means no limit
 	remainingKeyCount   int64 // keys left until the request's limit is reached
 	sentKeyCount        int64
-	// pacer inserts pauses between chunks while other requests are being served.
+	// pacer inserts pauses between chunks while the CPUs are contended.
 	pacer *pace.Pacer
 	// headerRev is the store's revision when the stream began.
 	headerRev int64
@@ -117,13 +116,12 @@ func (c *rangeStreamer) sendAllChunks(send func(any) error) error {
 		if err := c.server.tenantAPI.throttleStream(c.ctx); err != nil {
 			return err
 		}
-		begin := time.Now()
 		last, err := c.sendChunk(send)
 		if err != nil || last {
 			return err
 		}
-		if err := sleepWithContext(c.ctx, c.pacer.PauseDurationForWork(time.Since(begin))); err != nil {
-			return err
+		if c.pacer.Pause(c.ctx) != nil {
+			return rpcerr.FromContext(c.ctx)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
@@ -75,7 +76,7 @@ func New(b Backend, o Options) (*Server, error) {
 		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes), changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
 	}
 	s.requestMemoryBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))), s.opts.RequestBudgetBytes, nil)
-	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, s.activityCounter)
+	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, pace.New)
 	s.leaderLossMonitor, s.readBatcher.server = leaderLossMonitor{backend: b, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
 	s.storeMetrics, s.Endpoints = &storeMetricsCollector{server: s}, s.newHTTPEndpoints(s.opts.MetricsRegistry)
 	if err := s.opts.MetricsRegistry.Register(s.storeMetrics); err != nil {

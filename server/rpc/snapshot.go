@@ -9,7 +9,6 @@ import (
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/etcdsnap"
-	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -32,9 +31,6 @@ const (
 
 // errSnapshotEngineClosed is returned if the storage engine is closed while a snapshot is being sent.
 var errSnapshotEngineClosed = status.Error(codes.Unavailable, "snapshot canceled: the member is stopping, or has replaced its data with a Raft snapshot; retry")
-
-// snapshotCPUShare is the fraction of one core that a snapshot may use while other requests are being served.
-const snapshotCPUShare = 0.2
 
 // Snapshot streams the state of this member as an etcd database file.
 func (s *maintenanceServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
@@ -70,7 +66,7 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 		}
 		defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
 		return s.streamSnapshotWithLimits(ctx, func(ctx context.Context, progress func()) error {
-			snapshot, err := etcdsnap.NewStreamer(ctx, view, pace.New(snapshotCPUShare, s.activityCounter))
+			snapshot, err := etcdsnap.NewStreamer(ctx, view)
 			if err != nil {
 				return err
 			}
@@ -145,11 +141,4 @@ const headerSnapshotInfo = "metastore-snapshot"
 func setSnapshotHeader(ctx context.Context, c etcdsnap.SnapshotMetadata) {
 	// The error is ignored, because SetHeader fails only if the RPC has ended or is not a gRPC call.
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerSnapshotInfo, fmt.Sprint(c.Revision, c.Compaction.ScheduledRev, c.RaftIndex, c.RaftTerm)))
-}
-
-// activityCounter returns a counter that grows with every client message and every applied Raft entry.
-// Background work, such as sending a snapshot, slows down while the counter grows, to leave CPU for client
-// requests.
-func (s *Server) activityCounter() uint64 {
-	return s.codec.ReceivedBytes.Load() + s.backend.Status().AppliedIndex
 }

@@ -9,7 +9,6 @@ import (
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/watch"
-	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -29,10 +28,6 @@ type watchServer struct {
 
 type watchStream = grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]
 
-// watchReplayCPUShare is the fraction of one core that replaying history for unsynced watchers may use while other
-// requests are being served.
-const watchReplayCPUShare = 0.05
-
 // Watch sends responses on the handler's goroutine. A second goroutine reads the requests and exits when the
 // RPC ends.
 func (s *watchServer) Watch(stream watchStream) error {
@@ -46,7 +41,7 @@ func (s *watchServer) Watch(stream watchStream) error {
 		}
 	}()
 	sender := &watchSender{watchServer: s, watchers: events, authorizer: watchAuthorizer{server: s, ctx: ctx}, grpcStream: stream, eventsResponse: codec.WatchEventsResponse{Header: new(pb.ResponseHeader)}}
-	err := events.Run(ctx, pace.New(watchReplayCPUShare, s.activityCounter), sender.authorizeAndSend)
+	err := events.Run(ctx, sender.authorizeAndSend)
 	switch {
 	case ctx.Err() != nil:
 		return watchStreamEndError(context.Cause(ctx))

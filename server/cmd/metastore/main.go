@@ -146,6 +146,7 @@ func runMember(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	if err != nil {
 		return err
 	}
+	defer processors.PaceBackgroundWork()()
 	defer processors.AutoTuneGOMAXPROCS()() // adjust GOMAXPROCS only after startup, because startup derives some limits from its initial value
 	var notifying sync.WaitGroup
 	notifying.Go(func() {

@@ -298,7 +298,7 @@ func New(cfg Config) (*Driver, error) {
 	d.logRetention.Init(applied, cfg.LogLimits)
 	d.checkpointSchedule.init(cfg.StateMachine)
 	d.spaceReservations.checkFreeSpace = cfg.CheckFreeSpace
-	d.compactionScanPacer = pace.New(compactionScanCPUFraction, func() uint64 { return d.Status().AppliedIndex })
+	d.compactionScanPacer = pace.New()
 	d.lastNotifiedGroupCount = len(cfg.StateMachine.AdditionalGroups())
 	cfg.Groups.addDriver(d)
 	return d, nil

@@ -361,13 +361,12 @@ func (d *Driver) handleMemberChanges(changes []state.MemberChange) {
 }
 
 // stepCompactionScan advances each queued background scan, which finds the rows that a compaction has to
-// remove, by one batch. It pauses after each batch to limit its CPU usage.
+// remove, by one batch. It yields to requests after each batch.
 func (d *Driver) stepCompactionScan() error {
 	for _, r := range d.compactionScanQueue.takeAll() {
 		if d.ctx.Err() != nil {
 			return replica.ErrStopped
 		}
-		start := d.cfg.Runtime.Now()
 		done, err := r.Step(d.cfg.CompactionBatchRows)
 		if errors.Is(err, engine.ErrClosed) {
 			continue // the scan is obsolete, because a snapshot has replaced the state machine
@@ -378,10 +377,8 @@ func (d *Driver) stepCompactionScan() error {
 		if !done {
 			d.compactionScanQueue.push(r)
 		}
-		if delay := d.compactionScanPacer.PauseDurationForWork(d.cfg.Runtime.Now().Sub(start)); delay > 0 {
-			if err := d.sleep(d.ctx, delay); err != nil {
-				return err
-			}
+		if d.compactionScanPacer.Pause(d.ctx) != nil {
+			return replica.ErrStopped
 		}
 	}
 	return nil

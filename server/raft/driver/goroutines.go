@@ -12,9 +12,6 @@ const (
 	// compactionStepPause is the pause between compaction steps, which keeps them from monopolizing the apply
 	// goroutine.
 	compactionStepPause = time.Millisecond
-	// compactionScanCPUFraction is the fraction of one CPU that a compaction's background scan may use while
-	// entries are being applied.
-	compactionScanCPUFraction = 0.2
 )
 
 // runRaftLoop is the raft goroutine, which owns the replica. Raft panics when it cannot read the WAL; such a

@@ -16,9 +16,6 @@ import (
 // peerCallHashKV requests the hash of a member's keys. Every member serves it, not only the leader.
 const peerCallHashKV = "hash"
 
-// hashKVCPUFraction is the fraction of one CPU that hashing may use while entries are being applied.
-const hashKVCPUFraction = 0.4
-
 // peerCallKeyspaceHashKV requests the hash of a member's keys in a keyspace other than the default one. Its
 // body is a hashKVRequest.
 const peerCallKeyspaceHashKV = "keyspace/hash"
@@ -67,7 +64,7 @@ func (d *Driver) computeKeysHash(ctx context.Context, k *state.Keyspace, rev int
 	case <-ctx.Done():
 		return KeysHash{}, ctx.Err()
 	}
-	pacer := pace.New(hashKVCPUFraction, func() uint64 { return d.Status().AppliedIndex })
+	pacer := pace.New()
 	var hash uint32
 	var compact, current int64
 	err := k.RetryWhileDeletePending(ctx, func() (err error) {

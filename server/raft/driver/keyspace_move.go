@@ -27,12 +27,10 @@ const (
 	// maxStalledCopyRounds is the number of copy rounds without progress after which a keyspace move is
 	// aborted. A round makes no progress if it has almost as much to copy as the previous one.
 	maxStalledCopyRounds = 3
+	// pacedCopyRounds is the number of copy rounds that yield to requests. Later rounds do not, because a busy
+	// keyspace may change faster than a paced copy proceeds.
+	pacedCopyRounds = 2
 )
-
-// copyDutyCycleByRound throttles the first copy rounds of a keyspace move. It holds the fraction of time that
-// each round may spend copying while other requests are being served. Later rounds are not throttled, because
-// a busy keyspace may change faster than a throttled copy proceeds.
-var copyDutyCycleByRound = [...]float64{0.25, 0.5}
 
 var (
 	// ErrMoveFailed means that a move was aborted and the keyspace remains in its source group.
@@ -188,7 +186,6 @@ type keyspaceMove struct {
 	source, target             *state.Keyspace
 	sourceDriver, targetDriver *Driver
 	pacer                      *pace.Pacer
-	proposedEntryCount         uint64 // the move's own Raft entries, which throttling does not count as client load
 	// writesBlockedDuration is how long the source keyspace rejected writes during the last phase of the
 	// move.
 	writesBlockedDuration time.Duration
@@ -274,8 +271,11 @@ func (m *keyspaceMove) createTargetKeyspace(ctx context.Context) error {
 // revisions that were written in the meantime until few remain, and returns the last revision that it copied.
 func (m *keyspaceMove) copyWhileWritable(ctx context.Context) (copied int64, err error) {
 	var rounds copyConvergenceTracker
+	m.pacer = pace.NewForProposals(func() uint64 { return m.targetDriver.Status().AppliedIndex })
 	for more := true; more; {
-		m.pacer = pace.New(rounds.dutyCycle(), func() uint64 { return m.targetDriver.Status().AppliedIndex - m.proposedEntryCount })
+		if !rounds.isPaced() {
+			m.pacer = nil
+		}
 		bytes, put := 0, m.newChunkWriter(ctx)
 		copied, err = m.copyRevisions(ctx, copied, func(f state.ImportChunk) error {
 			for _, r := range f.RevisionRows {
@@ -311,14 +311,8 @@ type copyConvergenceTracker struct {
 	completedRounds, stalledRounds, lastRoundBytes int
 }
 
-// dutyCycle returns the fraction of time that a keyspace move may spend copying during its next pass over the
-// data, while other requests are being served.
-func (r *copyConvergenceTracker) dutyCycle() float64 {
-	if r.completedRounds < len(copyDutyCycleByRound) {
-		return copyDutyCycleByRound[r.completedRounds]
-	}
-	return 1
-}
+// isPaced reports whether the next pass over the data yields to requests.
+func (r *copyConvergenceTracker) isPaced() bool { return r.completedRounds < pacedCopyRounds }
 
 // finishRound records that one pass of copying a keyspace has transferred the given number of bytes. It
 // reports whether another pass is needed before writes are blocked, and fails if the copy cannot keep up with
@@ -330,7 +324,7 @@ func (r *copyConvergenceTracker) finishRound(bytes int) (more bool, err error) {
 	// A round is stalled if it copied more than 3/4 as many bytes as the previous one. The first rounds are
 	// throttled and do not count, because they do not show whether a full-speed copy can keep up with the
 	// writes.
-	if r.completedRounds > len(copyDutyCycleByRound) && bytes > r.lastRoundBytes/4*3 {
+	if r.completedRounds > pacedCopyRounds && bytes > r.lastRoundBytes/4*3 {
 		if r.stalledRounds++; r.stalledRounds == maxStalledCopyRounds {
 			return false, errKeyspaceTooBusyToMove
 		}
@@ -343,20 +337,14 @@ func (r *copyConvergenceTracker) finishRound(bytes int) (more bool, err error) {
 // newChunkWriter returns a function that proposes one chunk of copied rows to the move's target group, and
 // then pauses to throttle the copy.
 func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChunk) error {
-	now := m.targetDriver.cfg.Runtime.Now
 	return func(f state.ImportChunk) error {
 		if err := m.groups.checkSpaceForKeyspaceCopy(m.target, importWriteQuotaMarginPercent); err != nil {
 			return err
 		}
-		start := now()
 		if err := m.proposeToTargetGroup(ctx, state.NewImportRowsCommand(m.target.ID(), f)); err != nil {
 			return err
 		}
-		m.proposedEntryCount++
-		if d := m.pacer.PauseDurationForWork(now().Sub(start)); d > 0 {
-			return m.targetDriver.sleep(ctx, d)
-		}
-		return nil
+		return m.pacer.Pause(ctx)
 	}
 }
 

@@ -16,8 +16,8 @@ func TestCopyRounds(t *testing.T) {
 		err    error
 	}{
 		"nobody writes":                      {func(int, float64) int { return 0 }, 2, nil},
-		"as fast as the copy with pauses":    {func(n int, share float64) int { return int(float64(n) / 4 / share) }, 9, nil},
-		"a little slower than the copy":      {func(n int, share float64) int { return int(float64(n) * 0.7 / share) }, 31, nil},
+		"as fast as the copy with pauses":    {func(n int, share float64) int { return int(float64(n) / 5 / share) }, 9, nil},
+		"a little slower than the copy":      {func(n int, share float64) int { return int(float64(n) * 0.7 / share) }, 34, nil},
 		"as fast as the copy without pauses": {func(n int, share float64) int { return int(float64(n) / share) }, 6, errKeyspaceTooBusyToMove},
 		"faster":                             {func(n int, share float64) int { return int(float64(n) * 2 / share) }, 6, errKeyspaceTooBusyToMove},
 	} {
@@ -29,7 +29,11 @@ func TestCopyRounds(t *testing.T) {
 				if rounds == 100 {
 					t.Fatal("it does not end")
 				}
-				left := c.next(bytes, r.dutyCycle())
+				share := 1.0
+				if r.isPaced() {
+					share = 0.2
+				}
+				left := c.next(bytes, share)
 				more, err = r.finishRound(bytes)
 				bytes = left
 			}

@@ -21,11 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 )
-
-// importCPUShare is the fraction of one core that an import may use while other requests are being served.
-const importCPUShare = 0.1
 
 // leaderCheckInterval is how often a running import verifies that this member can still reach the Raft
 // leader. If it cannot, the import fails early, before the leader concludes that the import was abandoned and
@@ -93,7 +89,7 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 	if r.SkipHashCheck {
 		check = etcdsnap.HashSkipped
 	}
-	pacer := pace.New(importCPUShare, s.opts.DefaultServer.ActivityCounter)
+	pacer := pace.New()
 	rowBytes := 0
 	if s.tenantRestore != nil {
 		rowBytes = s.opts.MaxMessageBytes
@@ -215,8 +211,7 @@ func (s *KeyspacesServer) spoolUploadToFile(stream grpc.ClientStreamingServer[me
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
-	ownActivity := uint64(0) // excluded from the activity count, so that the upload slows down only for other clients
-	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
+	pacer := pace.New()
 	for {
 		size += int64(len(r.Blob))
 		if s.tenantRestore != nil {
@@ -237,7 +232,6 @@ func (s *KeyspacesServer) spoolUploadToFile(stream grpc.ClientStreamingServer[me
 		} else if err != nil {
 			return f.Name(), err
 		}
-		ownActivity += uint64(proto.Size(r))
 	}
 }
 
@@ -258,10 +252,7 @@ func (s *KeyspacesServer) checkPasswordHashes(file *etcdsnap.File) error {
 // LoadSnapshot proposes the contents of a snapshot file to the keyspace k in batches, and then opens k to clients. It
 // is the last step of Import.
 func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
-	// ownActivity counts the Raft entries of this import. It is subtracted from the activity counter, so that
-	// the import slows down only for other clients' requests.
-	ownActivity := uint64(0)
-	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
+	pacer := pace.NewForProposals(s.opts.DefaultServer.ActivityCounter)
 	lastLeaderCheck := time.Now()
 	// Read the settings from the cluster-wide keyspace catalog, because the Raft group that holds the
 	// keyspace's data may not store them.
@@ -285,14 +276,8 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 		if f.MetadataRows, err = state.MetadataRowsFromBatch(others); err != nil {
 			return err
 		}
-		before := s.opts.Backend.Status().AppliedIndex
 		if err := s.proposeImportStep(ctx, k, state.NewImportRowsCommand(k.ID(), f)); err != nil {
 			return err
-		}
-		// Count the proposal only if it went through the default keyspace's Raft group, because the activity
-		// counter ignores the entries of other groups.
-		if s.opts.Backend.Status().AppliedIndex > before {
-			ownActivity++
 		}
 		if time.Since(lastLeaderCheck) > leaderCheckInterval {
 			if err := s.opts.Catalog.AwaitKeyspace(ctx, k.Info().Name); err != nil {

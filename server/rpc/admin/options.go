@@ -52,8 +52,8 @@ type DefaultKeyspaceServer interface {
 	// ResponseFromProposalResult converts the result of Backend.Propose into the client's response, and counts a failed
 	// proposal in the metrics.
 	ResponseFromProposalResult(result state.CommandResult, err error) (proto.Message, error)
-	// ActivityCounter returns a counter that grows as the member serves requests. An import slows down while
-	// the counter grows, to leave CPU for those requests.
+	// ActivityCounter returns a counter that grows with every client message and every applied Raft entry. An
+	// import slows down while the counter grows, because those requests queue behind its entries.
 	ActivityCounter() uint64
 
 	// TenantServerFor returns the API server of a keyspace, which must be ready to serve requests.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"metastore.io/metastore/server/sys/pace"
 )
 
 // MaxBudgetExemptBytes is the size of the largest request or response that is exempt from the memory
@@ -48,9 +50,8 @@ type Budget struct {
 	WaitTimeout time.Duration
 
 	limitBytes int64
-	// activityCounter returns a counter that grows as client requests are served. Long reads slow down while
-	// the counter grows, to leave CPU for those requests. If the function is nil, reads never slow down.
-	activityCounter func() uint64
+	// newPacer creates the Pacer of a long read. If it is nil, reads never pause.
+	newPacer func() *pace.Pacer
 
 	mu sync.Mutex
 	// usedBytes is the total of all reservations, which equals the sum of bytesByClient.
@@ -73,11 +74,10 @@ type Budget struct {
 }
 
 // New creates a Budget of limitBytes. maxAwaitedBytes limits the total memory that blocked RPCs may wait for;
-// further RPCs are rejected. activity, which may be nil, returns a counter of served requests. Long reads
-// slow down while that counter grows.
-func New(limitBytes, maxAwaitedBytes int64, activity func() uint64) *Budget {
+// further RPCs are rejected. newPacer, which may be nil, makes long reads yield to other requests.
+func New(limitBytes, maxAwaitedBytes int64, newPacer func() *pace.Pacer) *Budget {
 	return &Budget{
-		limitBytes: limitBytes, maxAwaitedBytes: maxAwaitedBytes, activityCounter: activity, WaitTimeout: defaultWaitTimeout,
+		limitBytes: limitBytes, maxAwaitedBytes: maxAwaitedBytes, newPacer: newPacer, WaitTimeout: defaultWaitTimeout,
 		bytesByClient: map[clientKey]int64{}, bytesByKeyspace: map[uint32]int64{}, bytesWithoutPermitByKeyspace: map[uint32]int64{},
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"metastore.io/metastore/server/sys/pace"
 )
 
 // Connections that never release memory leave some for later connections.
@@ -192,12 +194,11 @@ func TestLongListsPause(t *testing.T) {
 		want           time.Duration
 	}{{64, 1, 0}, {640, 0, 0}, {640, 1, 570 * time.Millisecond}} {
 		synctest.Test(t, func(t *testing.T) {
-			served := 0
-			b := New(1<<30, 1<<30, func() uint64 { return uint64(served) })
+			defer pace.YieldCPUsWhen(1, func() bool { return tc.others > 0 })()
+			b := New(1<<30, 1<<30, pace.New)
 			list, paused := b.NewReservationForConn(t.Context(), "a"), time.Duration(0)
 			for range tc.pieces {
 				time.Sleep(time.Millisecond) // simulate the time to read from the store
-				served += tc.others
 				begin := time.Now()
 				if err := list.Grow(16 << 10); err != nil {
 					t.Fatal(err)

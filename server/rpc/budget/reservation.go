@@ -13,10 +13,6 @@ import (
 const (
 	// pacingThresholdBytes is how much an RPC may read before it starts to pause in favor of other requests.
 	pacingThresholdBytes = 1 << 20
-	// LongReadCPUShare is the fraction of time that a long read may run while other requests are being served.
-	// Without pacing, a Kubernetes control plane that lists 160 MB of objects at startup quadruples the p99
-	// write latency of other clients.
-	LongReadCPUShare = 0.5
 )
 
 // Reservation is the part of a Budget that one RPC holds. Release may be called from any goroutine, and more
@@ -61,8 +57,8 @@ func (d *Reservation) SetKeyspaceID(keyspace uint32) { d.keyspaceID = keyspace }
 // SizeBytes returns the total size that was passed to Grow.
 func (d *Reservation) SizeBytes() int64 { return d.requestedBytes }
 
-// Grow adds to the reservation. It blocks while the budget is exhausted, and paces long reads while other
-// requests are being served. Once the RPC's context is done, Grow returns the context's cause so that a long
+// Grow adds to the reservation. It blocks while the budget is exhausted, and paces long reads while the CPUs
+// are contended. Once the RPC's context is done, Grow returns the context's cause so that a long
 // read stops early. All other errors are gRPC status errors. Grow is a no-op on a nil reservation.
 func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes) }
 
@@ -93,11 +89,11 @@ func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 
 // pauseLongRead yields to other requests during a long read.
 func (d *Reservation) pauseLongRead() error {
-	if d.budget.activityCounter == nil || d.requestedBytes <= pacingThresholdBytes {
+	if d.budget.newPacer == nil || d.requestedBytes <= pacingThresholdBytes {
 		return nil
 	}
 	if d.pacer == nil {
-		d.pacer = pace.NewWithCooldown(LongReadCPUShare, d.budget.activityCounter)
+		d.pacer = d.budget.newPacer()
 	}
 	if d.pacer.Pause(d.ctx) != nil {
 		return context.Cause(d.ctx)

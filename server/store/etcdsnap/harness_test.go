@@ -138,7 +138,7 @@ func (s *store) snapshot() *state.Snapshot {
 // file has the contents that its writer reports.
 func (s *store) file() string {
 	s.t.Helper()
-	tmp, err := NewStreamer(s.t.Context(), s.snapshot(), nil)
+	tmp, err := NewStreamer(s.t.Context(), s.snapshot())
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func TestWriteHoldsOneBatch(t *testing.T) {
 	var peak uint64
 	look := func() { peak = max(peak, heapBytes()) }
 	snap.Snapshot = samplingReader{snap.Snapshot, look}
-	tmp, err := NewStreamer(t.Context(), snap, nil)
+	tmp, err := NewStreamer(t.Context(), snap)
 	if err != nil {
 		t.Fatal(err)
 	}

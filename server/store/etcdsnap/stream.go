@@ -41,13 +41,13 @@ type Streamer struct {
 }
 
 // NewStreamer scans view to compute the size and page layout of its snapshot. view must stay open until
-// Stream has returned. pacer throttles NewStreamer and Stream, and may be nil. The error is
+// Stream has returned. NewStreamer and Stream yield to client requests. The error is
 // mvcc.ErrDeletePending if the view was taken while a large range delete was still writing its tombstones.
-func NewStreamer(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Streamer, error) {
+func NewStreamer(ctx context.Context, view *state.Snapshot) (*Streamer, error) {
 	if err := mvcc.CheckNoPendingLargeDeletes(view, view.Prefix); err != nil {
 		return nil, err
 	}
-	s := &Streamer{stateSnapshot: view, pacer: pacer}
+	s := &Streamer{stateSnapshot: view, pacer: pace.New()}
 	if err := s.computeLayout(ctx); err != nil {
 		return nil, fmt.Errorf("prepare snapshot: %w", err)
 	}

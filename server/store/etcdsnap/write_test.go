@@ -118,7 +118,7 @@ func TestStreamChunks(t *testing.T) {
 	for range 200 {
 		s.put("big", string(make([]byte, 10_000)), 0)
 	}
-	tmp, err := NewStreamer(t.Context(), s.snapshot(), nil)
+	tmp, err := NewStreamer(t.Context(), s.snapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func TestPrepareCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	hooked.onRow = func(v []byte) []byte { cancel(); return v }
-	if _, err := NewStreamer(ctx, view, nil); !errors.Is(err, context.Canceled) {
+	if _, err := NewStreamer(ctx, view); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -189,7 +189,7 @@ func TestPrepareCanceled(t *testing.T) {
 // A send can block for minutes, and an open scan would block closing the engine for as long.
 func TestStreamSendsBetweenScans(t *testing.T) {
 	view, hooked := newHookedView(t)
-	snapshot, err := NewStreamer(t.Context(), view, nil)
+	snapshot, err := NewStreamer(t.Context(), view)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +212,7 @@ func TestStreamDetectsChangedView(t *testing.T) {
 		"longer":  func(v []byte) []byte { return slices.Concat(v, v) },
 	} {
 		view, hooked := newHookedView(t)
-		snapshot, err := NewStreamer(t.Context(), view, nil)
+		snapshot, err := NewStreamer(t.Context(), view)
 		if err != nil {
 			t.Fatal(err)
 		}

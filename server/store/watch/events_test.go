@@ -96,7 +96,7 @@ func TestEventsAreEncodedOnce(t *testing.T) {
 			if err := s.CreateWatcher(t.Context(), CreateRequest{Key: []byte("a"), PrevKV: i%2 == 0}); err != nil {
 				t.Fatal(err)
 			}
-			go s.Run(t.Context(), nil, func(r Response) error {
+			go s.Run(t.Context(), func(r Response) error {
 				for _, p := range r.EventBatches {
 					p.Encoded(encode)
 					<-sent

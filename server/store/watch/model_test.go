@@ -138,7 +138,7 @@ func (m *model) connection(t *testing.T, r CreateRequest, until int64, slow bool
 	}()
 	defer func() { close(ask); <-asked }()
 	ask <- struct{}{}
-	_ = s.Run(ctx, nil, func(resp Response) error {
+	_ = s.Run(ctx, func(resp Response) error {
 		if slow {
 			for range 20 {
 				runtime.Gosched()

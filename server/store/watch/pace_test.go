@@ -12,7 +12,7 @@ import (
 
 // One stream has a watcher that is far behind and a synced watcher. Each response takes a millisecond to
 // send.
-func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
+func TestReplayIsThrottledWhileCPUsAreContended(t *testing.T) {
 	const share, behind, sending = 0.2, 3 * replayThrottleThresholdRevisions, time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -27,8 +27,7 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		served := uint64(0)
-		pacer := pace.New(share, func() uint64 { served++; return served })
+		defer pace.YieldCPUsWhen(1, func() bool { return true })()
 		ctx, cancel := context.WithCancel(t.Context())
 		// far is the time until the unsynced watcher has nearly caught up, and near is the time after that.
 		var far, near time.Duration
@@ -37,7 +36,7 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 		ended := make(chan error)
 		begin = time.Now()
 		go func() {
-			ended <- s.Run(ctx, pacer, func(r Response) error {
+			ended <- s.Run(ctx, func(r Response) error {
 				time.Sleep(sending)
 				switch {
 				case r.Created:
@@ -87,10 +86,10 @@ func TestReplayGainsOnWriters(t *testing.T) {
 		if err := s.CreateWatcher(t.Context(), CreateRequest{Key: []byte("k"), StartRevision: 2}); err != nil {
 			t.Fatal(err)
 		}
+		defer pace.YieldCPUsWhen(1, func() bool { return true })()
 		var running sync.WaitGroup
 		running.Go(func() {
-			pacer := pace.New(0.05, func() uint64 { return uint64(st.Rev()) })
-			_ = s.Run(t.Context(), pacer, func(Response) error { time.Sleep(sending); return nil })
+			_ = s.Run(t.Context(), func(Response) error { time.Sleep(sending); return nil })
 		})
 		for h.Stats().UnsyncedWatcherCount > 0 && st.Rev() < 2*behind {
 			for range writesPerSending {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/pace"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
@@ -46,9 +48,8 @@ type replayStep struct {
 
 	// nextRev and err are the results of HistorySource.History. The events that it read are stored in each
 	// watcher's replayedEvents.
-	nextRev  int64
-	err      error
-	duration time.Duration
+	nextRev int64
+	err     error
 	// releaseEventMemory stops counting this history read against Options.MaxTotalReplayBytes. It is called
 	// once the events have been sent or discarded.
 	releaseEventMemory func()
@@ -67,8 +68,10 @@ func (s *Stream) beginReplayStep(ctx context.Context, releaseLock func()) {
 	}
 	st.releaseLargeRevisionLock, st.doneCh, st.releaseEventMemory = releaseLock, make(chan struct{}), func() {}
 	s.runningReplayStep = st
+	pacer := s.pacerForReplayStep(st)
 	go func() {
 		defer close(st.doneCh)
+		_ = pacer.Pause(ctx) // Run returns the context's error
 		s.runReplayStep(ctx, st)
 	}()
 }
@@ -130,9 +133,7 @@ func (s *Stream) runReplayStep(ctx context.Context, st *replayStep) {
 	if st.releaseLargeRevisionLock != nil {
 		large = mvcc.NoRevisionSizeLimit
 	}
-	begin := time.Now()
 	st.nextRev, st.err = st.readHistory(maxBytes, large)
-	st.duration = time.Since(begin)
 	st.releaseEventMemory = func() { h.replayingStreamCount.Add(-1) }
 	if st.releaseLargeRevisionLock != nil {
 		expiry := time.AfterFunc(largeRevisionLockTimeout, st.releaseLargeRevisionLock)
@@ -185,7 +186,7 @@ func (s *Stream) waitAndDiscardReplayStep() {
 // finishReplayStep sends the events that a completed history read has collected, and puts its watchers back
 // in the queue of unsynced watchers.
 func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send func(Response) error) error {
-	st, begin := s.runningReplayStep, time.Now()
+	st := s.runningReplayStep
 	s.runningReplayStep = nil
 	defer st.releaseEventMemory()
 	// If the history source was replaced or suspended during the read, the events may be incomplete and must
@@ -228,25 +229,29 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 			return err
 		}
 	}
-	if st.toRev-st.nextRev > replayThrottleThresholdRevisions {
-		if d := c.replayPacer.PauseDurationForWork(st.duration + time.Since(begin)); d > 0 && s.mayThrottleReplay() {
-			c.pauseReplay(d)
-		}
-	}
 	return nil
 }
 
-// mayThrottleReplay reports whether the stream's history reads may be slowed down in favor of client
-// requests. That requires every unsynced watcher to be far behind, and to be catching up at least
-// minReplayRateToWriteRateRatio times as fast as new revisions are written.
-func (s *Stream) mayThrottleReplay() bool {
-	rev := s.hub.Rev()
-	for _, w := range s.unsyncedWatchers {
-		if rev-w.nextRev <= replayThrottleThresholdRevisions || w.nextRev-w.nextRevAtReplayStart < minReplayRateToWriteRateRatio*(rev-w.publishedRevAtReplayStart) {
-			return false
-		}
+// pacerForReplayStep returns the Pacer to call before a history read, or nil if the read must not yield to
+// client requests. Yielding requires every unsynced watcher to be far behind, and to be catching up at least
+// minReplayRateToWriteRateRatio times as fast as new revisions are written. The time that package pace
+// guarantees is not enough for that, because a replay's work grows while it pauses.
+func (s *Stream) pacerForReplayStep(st *replayStep) *pace.Pacer {
+	if st.toRev-st.fromRev <= replayThrottleThresholdRevisions || st.releaseLargeRevisionLock != nil {
+		return nil
 	}
-	return true
+	pace.SignalLongTask()
+	mustHurry := func(w *watcher) bool {
+		return st.toRev-w.nextRev <= replayThrottleThresholdRevisions ||
+			w.nextRev-w.nextRevAtReplayStart < minReplayRateToWriteRateRatio*(st.toRev-w.publishedRevAtReplayStart)
+	}
+	if slices.ContainsFunc(st.watchers, mustHurry) || slices.ContainsFunc(s.unsyncedWatchers, mustHurry) {
+		return nil
+	}
+	if s.replayPacer == nil {
+		s.replayPacer = pace.New()
+	}
+	return s.replayPacer
 }
 
 // cancelCompactedWatchers handles a history read that failed with mvcc.ErrCompacted. It cancels the watchers

@@ -4,8 +4,6 @@ import (
 	"context"
 	"runtime"
 	"time"
-
-	"metastore.io/metastore/server/sys/pace"
 )
 
 const (
@@ -17,12 +15,12 @@ const (
 
 // Run sends the stream's responses in order until ctx is canceled, send fails, the hub is closed, or history
 // cannot be read. It then closes the stream. Call it only once. send may block without affecting other
-// streams. pacer, if not nil, throttles the history reads of watchers that are far behind.
-func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
+// streams.
+func (s *Stream) Run(ctx context.Context, send func(Response) error) error {
 	defer s.largeRevisionLockWG.Wait()
 	defer s.waitAndDiscardReplayStep()
 	defer s.Close()
-	c := streamTimers{progressTimer: time.NewTimer(s.hub.opts.progressInterval()), replayPacer: pacer}
+	c := streamTimers{progressTimer: time.NewTimer(s.hub.opts.progressInterval())}
 	defer c.progressTimer.Stop()
 	for {
 		items := s.drainOutbox()
@@ -53,7 +51,6 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 // history reads.
 type streamTimers struct {
 	progressTimer *time.Timer
-	replayPacer   *pace.Pacer
 	// resumeReplayCh fires when a pause between history reads is over. It is nil before the first pause.
 	resumeReplayCh <-chan time.Time
 	isReplayPaused bool // true while history reads are paused

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/sys/pace"
 )
 
 const (
@@ -153,6 +155,8 @@ type Stream struct {
 	// runningReplayStep is the history read in progress, or nil. Its watchers are not in unsyncedWatchers
 	// meanwhile.
 	runningReplayStep *replayStep
+	// replayPacer is owned by the goroutine of runningReplayStep. It is nil until a replay is far behind.
+	replayPacer *pace.Pacer
 	// coalesceWindowID numbers the sequences of consecutive event responses in the send queue.
 	// coalesceEventItems merges responses only within one sequence, and increments the number to start the
 	// next.

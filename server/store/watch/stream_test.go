@@ -27,7 +27,7 @@ func connect(t *testing.T, h *Hub) *client {
 	ctx, cancel := context.WithCancel(t.Context())
 	c := &client{t: t, s: h.NewStream(), resp: make(chan Response), ended: make(chan error, 1), cancel: cancel}
 	go func() {
-		c.ended <- c.s.Run(ctx, nil, func(r Response) error {
+		c.ended <- c.s.Run(ctx, func(r Response) error {
 			select {
 			case c.resp <- r:
 				return nil

@@ -2,20 +2,18 @@ package pace
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
 const (
-	// minPauseDuration is the shortest pause. Shorter pauses cost more than they help, so they accumulate until they
-	// reach this length.
-	minPauseDuration = time.Millisecond
-	// maxPauseDuration is the longest pause. Pauses are proportional to the duration of the preceding work,
-	// which would make them needlessly long after work that mostly waited for a disk or a slow client.
-	maxPauseDuration = 20 * time.Millisecond
-	// pacingCooldown is how long a Pacer from NewWithCooldown keeps pausing after the last request was
-	// served. It must exceed the time that a request waits for a CPU while background work occupies all of
-	// them.
-	pacingCooldown = 50 * time.Millisecond
+	// pauseToWorkRatio is the longest pause relative to the preceding work.
+	pauseToWorkRatio = 4
+	// checkInterval is how often a task checks for contention, both while it works and while it pauses.
+	checkInterval = time.Millisecond
+	// maxStepDuration is the most work that one pause makes up for. A longer step has mostly waited for a disk
+	// or a slow client.
+	maxStepDuration = 5 * time.Millisecond
 )
 
 var longTaskSignal = make(chan struct{}, 1)
@@ -34,102 +32,91 @@ func SignalLongTask() {
 // receive. Only one goroutine in the process may receive from it.
 func LongTaskSignal() <-chan struct{} { return longTaskSignal }
 
-// Pacer inserts pauses between units of work. A nil Pacer never pauses. A Pacer is not safe for concurrent
-// use.
+// cpuQueue is where tasks wait while the CPUs are contended.
+type cpuQueue struct {
+	isContended func() bool
+	// slots is a semaphore with one slot per CPU. A task's pause elapses only while it holds a slot, so more
+	// tasks do not get more CPU time.
+	slots chan struct{}
+}
+
+var processCPUQueue atomic.Pointer[cpuQueue]
+
+// YieldCPUsWhen makes all Pacers of the process pause while isContended returns true, until stop is called.
+// isContended must be cheap and safe for concurrent use.
+func YieldCPUsWhen(cpus int, isContended func() bool) (stop func()) {
+	processCPUQueue.Store(&cpuQueue{isContended: isContended, slots: make(chan struct{}, cpus)})
+	return func() { processCPUQueue.Store(nil) }
+}
+
+// wait returns when the contention has ended, the task has held a slot for maxPause, or ctx is done.
+func (q *cpuQueue) wait(ctx context.Context, maxPause time.Duration) {
+	select {
+	case q.slots <- struct{}{}:
+		defer func() { <-q.slots }()
+	case <-ctx.Done():
+		return
+	}
+	// Sleep before the first check. Otherwise all queued tasks would resume at once, before any of them had
+	// caused contention again.
+	for deadline := time.Now().Add(maxPause); ; {
+		time.Sleep(checkInterval)
+		if ctx.Err() != nil || !time.Now().Before(deadline) || !q.isContended() {
+			return
+		}
+	}
+}
+
+// Pacer inserts pauses between the steps of one task. A nil Pacer never pauses. A Pacer is not safe for
+// concurrent use.
 type Pacer struct {
-	// pauseToWorkRatio is the length of a pause relative to the preceding unit of work.
-	pauseToWorkRatio   float64
-	servedRequestCount func() uint64
-	// lastServedRequestCount is the value of servedRequestCount after the previous unit of work. A change
-	// since then means that client requests are being served.
-	lastServedRequestCount uint64
-	// cooldownAfterRequest is how long the Pacer keeps pausing after the last request was served.
-	cooldownAfterRequest time.Duration
-	// keepPacingUntil is the time until which the Pacer pauses even if no further request is served.
-	keepPacingUntil time.Time
-	// workStartedAt is when the current unit of work started.
+	// workStartedAt is when the task last checked for contention, or resumed.
 	workStartedAt time.Time
-	// accumulatedPause is the sum of the pauses that were postponed because they were shorter than
-	// minPauseDuration.
-	accumulatedPause time.Duration
-	// pauseTimer is nil until the first pause.
-	pauseTimer *time.Timer
+	// activityCounter is nil unless the task writes to the Raft log. expectedActivity is the value that it
+	// has if only the task has been active since workStartedAt.
+	activityCounter  func() uint64
+	expectedActivity uint64
 }
 
-// New returns a Pacer whose first unit of work starts now. share, in (0, 1], is the fraction of time that the
-// work may use while requests are being served. It is wall-clock time, so the work gets less CPU when all
-// CPUs are busy. served returns the number of requests served so far, excluding the paced work, and is called
-// after each unit.
-func New(share float64, served func() uint64) *Pacer {
-	return &Pacer{pauseToWorkRatio: 1/share - 1, servedRequestCount: served, lastServedRequestCount: served(), workStartedAt: time.Now()}
+// New returns a Pacer whose first step starts now.
+func New() *Pacer { return &Pacer{workStartedAt: time.Now()} }
+
+// NewForProposals returns a Pacer for a task that proposes one Raft entry in each step. Requests queue behind
+// those entries however many CPUs are idle, so the task also pauses while activityCounter grows by more than
+// one per step.
+func NewForProposals(activityCounter func() uint64) *Pacer {
+	return &Pacer{workStartedAt: time.Now(), activityCounter: activityCounter, expectedActivity: activityCounter()}
 }
 
-// NewWithCooldown is like New, but the Pacer keeps pausing for a short time after the last request was
-// served. Use it for work that many clients can start at once. Such work can occupy all CPUs so that no
-// request completes, and without the cooldown the member would wrongly appear idle.
-func NewWithCooldown(share float64, served func() uint64) *Pacer {
-	p := New(share, served)
-	p.cooldownAfterRequest = pacingCooldown
-	return p
-}
-
-// Pause must be called between units of work. It pauses if requests were served since the previous call. A
-// unit should take at most a few milliseconds, so that it does not delay requests. Pause returns the
-// context's error, if any.
+// Pause must be called between steps. A step should take at most a few milliseconds, so that it does not
+// delay requests. Pause returns the context's error, if any.
 func (p *Pacer) Pause(ctx context.Context) error {
 	if p == nil {
 		return ctx.Err()
 	}
-	if pause := p.PauseDurationForWork(time.Since(p.workStartedAt)); pause > 0 {
-		if err := p.sleepFor(ctx, pause); err != nil {
-			return err
-		}
+	SignalLongTask()
+	p.expectedActivity++
+	work := time.Since(p.workStartedAt)
+	if work < checkInterval {
+		return ctx.Err()
+	}
+	pause := pauseToWorkRatio * min(work, maxStepDuration)
+	if p.hasCompetingRequests() {
+		time.Sleep(pause)
+	} else if q := processCPUQueue.Load(); q != nil && q.isContended() {
+		q.wait(ctx, pause)
 	}
 	p.workStartedAt = time.Now()
 	return ctx.Err()
 }
 
-// PauseDurationForWork returns how long to pause after a unit of work that took the given time. It is for callers that do
-// other work during the pause; all others should call Pause.
-func (p *Pacer) PauseDurationForWork(elapsed time.Duration) time.Duration {
-	if p == nil {
-		return 0
+// hasCompetingRequests reports whether the task writes to the Raft log and requests were served since the
+// previous call.
+func (p *Pacer) hasCompetingRequests() bool {
+	if p.activityCounter == nil {
+		return false
 	}
-	SignalLongTask()
-	if !p.hasRecentRequests() {
-		p.accumulatedPause = 0
-		return 0
-	}
-	p.accumulatedPause = min(p.accumulatedPause+time.Duration(float64(elapsed)*p.pauseToWorkRatio), maxPauseDuration)
-	if p.accumulatedPause < minPauseDuration {
-		return 0
-	}
-	pause := p.accumulatedPause
-	p.accumulatedPause = 0
-	return pause
-}
-
-// hasRecentRequests reports whether a request was served since the last unit of work, or shortly before it.
-func (p *Pacer) hasRecentRequests() bool {
-	served := p.servedRequestCount()
-	if served == p.lastServedRequestCount {
-		return time.Now().Before(p.keepPacingUntil)
-	}
-	p.lastServedRequestCount, p.keepPacingUntil = served, time.Now().Add(p.cooldownAfterRequest)
-	return true
-}
-
-func (p *Pacer) sleepFor(ctx context.Context, pause time.Duration) error {
-	if p.pauseTimer == nil {
-		p.pauseTimer = time.NewTimer(pause)
-	} else {
-		p.pauseTimer.Reset(pause)
-	}
-	select {
-	case <-p.pauseTimer.C:
-		return nil
-	case <-ctx.Done():
-		p.pauseTimer.Stop()
-		return ctx.Err()
-	}
+	expected := p.expectedActivity
+	p.expectedActivity = p.activityCounter()
+	return p.expectedActivity > expected
 }

@@ -1,4 +1,5 @@
-// Package processors runs a member with GOMAXPROCS=1 while one CPU is enough.
+// Package processors runs a member with GOMAXPROCS=1 while one CPU is enough, and tells package pace when
+// the CPUs are contended.
 //
 // When a goroutine wakes another one, the Go scheduler also wakes a thread on an idle CPU to look for work.
 // Under light load, these threads use more CPU than the requests do. GOMAXPROCS=1 saves a fifth to a third of

@@ -62,7 +62,7 @@ func TestSaturatedCPUSwitchesToAllCPUs(t *testing.T) {
 
 func TestPacedWorkIsNoticed(t *testing.T) {
 	m := newCPULoadMeter()
-	if err := pace.New(1, func() uint64 { return 0 }).Pause(t.Context()); err != nil {
+	if err := pace.New().Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if !m.readSample().hasLongRunningTask || m.readSample().hasLongRunningTask {

@@ -128,7 +128,7 @@ func (x *watcher) collect(responses int) {
 		x.w.failf("watch on member %d: %v", r.m.id, err)
 	}
 	var got []*mvccpb.Event
-	err := s.Run(context.Background(), nil, func(resp watch.Response) error {
+	err := s.Run(context.Background(), func(resp watch.Response) error {
 		got = append(got, resp.Events()...)
 		responses--
 		switch {
