@@ -5,6 +5,7 @@ package rocksdb
 import (
 	"errors"
 	"fmt"
+	"math/bits"
 	"sync"
 
 	"github.com/linxGnu/grocksdb"
@@ -73,9 +74,26 @@ func (b *SharedBudget) acquireBlockCache(o Options) (parts int, cache *grocksdb.
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.engineCount++; b.engineCount == 1 {
-		b.blockCache = grocksdb.NewLRUCache(uint64(o.BlockCacheBytes))
+		b.blockCache = newBlockCache(o.BlockCacheBytes)
 	}
 	return b.shareCount, b.blockCache
+}
+
+const (
+	// minCacheShardBytes is the minimum size of a block cache shard. Half of a shard is reserved for indexes
+	// and filters, and those of one SST file take up to about 1 MiB. With RocksDB's minimum of 512 KiB, they
+	// would evict each other, and be read again for every lookup.
+	minCacheShardBytes = 16 << 20
+	// maxCacheShardBits is RocksDB's own limit on the default number of shards, as a power of two.
+	maxCacheShardBits = 6
+)
+
+func newBlockCache(sizeBytes int64) *grocksdb.Cache {
+	o := grocksdb.NewLRUCacheOptions()
+	defer o.Destroy()
+	o.SetCapacity(uint(sizeBytes))
+	o.SetNumShardBits(min(bits.Len64(uint64(sizeBytes/minCacheShardBytes/2)), maxCacheShardBits))
+	return grocksdb.NewLRUCacheWithOptions(o)
 }
 
 // registerEngine adds a newly opened engine to the budget. parts is the share count for which the engine was

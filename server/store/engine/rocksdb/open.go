@@ -72,6 +72,9 @@ func (o Opener) openWithSharedResources(dir string, autoCompact bool, parts int,
 	if err := attachLogger(s.dbOptions, o.Logger); err != nil {
 		return nil, err
 	}
+	if err := separateLargeRows(s.dbOptions); err != nil {
+		return nil, err
+	}
 	families := []*grocksdb.Options{s.dbOptions, s.dbOptions, s.dbOptions}
 	if err := keepUsableAfterDiskFull(s.dbOptions); err != nil {
 		return nil, err
@@ -161,8 +164,13 @@ func newNativeOptions(o Options, p compactionLimits, cache *grocksdb.Cache) (*na
 }
 
 // sstBlockBytes is the SST block size, the unit of compression and reads. With RocksDB's default of 4 KiB,
-// writing a million rows takes 25% longer and the indexes need four times the memory.
+// writing a million rows takes 25% longer and the indexes need four times the memory. Large rows end
+// a block earlier; see block_policy.cc.
 const sstBlockBytes = 16 << 10
+
+// indexRestartInterval is the number of SST index entries that are delta-encoded together. RocksDB's default
+// of 1 stores each in full, which takes too much of the block cache when every large row has an entry.
+const indexRestartInterval = 16
 
 // tableFormatVersion is the newest SST format that RocksDB 7.8 reads. Later releases default to
 // newer formats, which would prevent a rollback to a binary that links an older RocksDB.
@@ -177,6 +185,7 @@ func (s *nativeOptions) setTableOptions(o Options, cache *grocksdb.Cache) {
 	s.tableOptions.SetPinL0FilterAndIndexBlocksInCache(true)
 	s.tableOptions.SetFormatVersion(tableFormatVersion)
 	s.tableOptions.SetBlockSize(sstBlockBytes)
+	s.tableOptions.SetIndexBlockRestartInterval(indexRestartInterval)
 	if o.BloomBitsPerKey > 0 {
 		s.tableOptions.SetFilterPolicy(grocksdb.NewBloomFilterFull(float64(o.BloomBitsPerKey)))
 	}

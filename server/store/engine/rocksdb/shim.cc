@@ -473,7 +473,8 @@ void* ms_get(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snap
 }
 
 // ms_walk steps over at most kSteps unwanted rows before it seeks. It gives up once it has needed
-// kSeeks more seeks than it has found keys without seeking.
+// kSeeks more seeks than it has found keys without seeking. Among large rows, where every step reads a
+// block, it gives up at the first unwanted row.
 constexpr int kSteps = 3, kSeeks = 8;
 
 size_t ms_walk(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snapshot,
@@ -496,6 +497,7 @@ size_t ms_walk(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* sn
       return i;
     }
     for (int step = 0; it->Valid() && it->key().compare(key) < 0; step++) {
+      if (step == 1 && i > 0 && value_lens[i - 1] >= MS_LARGE_ROW_BYTES) return i;
       if (step == kSteps) {
         it->Seek(key);
         seeks += 2;

@@ -18,6 +18,9 @@ extern "C" {
 // enough for the iterator to get past all versions of one key.
 enum { MS_MIN_SKIPS = 64 };
 
+// MS_LARGE_ROW_BYTES is the value size from which a row does not share an SST block with other such rows.
+enum { MS_LARGE_ROW_BYTES = 4 << 10 };
+
 // ms_version returns the version of the linked library, which the caller frees.
 char* ms_version();
 
@@ -30,6 +33,10 @@ void ms_log_to(rocksdb_options_t* options, uintptr_t logger);
 // would never flush again, which stops the member. A flush that runs out of space still stops the
 // member.
 void ms_tolerate_full_volume(rocksdb_options_t* options);
+
+// ms_separate_large_rows makes the options' block-based table factory put each large row into a separate
+// SST block.
+void ms_separate_large_rows(rocksdb_options_t* options);
 
 // ms_writers returns the write barrier (class Writers) of a database that is opened with these options.
 // The database owns the barrier.
