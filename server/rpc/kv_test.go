@@ -381,7 +381,10 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 	var last *pb.RangeResponse
 	total := 0
 	err := c.sendAllChunks(func(m any) error {
-		r := m.(*pb.RangeStreamResponse)
+		r := &pb.RangeStreamResponse{} // decode the message, because its key-value pairs are already encoded
+		if err := proto.Unmarshal(must[[]byte](t)(proto.Marshal(m.(proto.Message))), r); err != nil {
+			return err
+		}
 		for _, kv := range r.RangeResponse.Kvs {
 			if !bytes.Equal(kv.Value, []byte("old")) {
 				t.Errorf("%s is %s", kv.Key, kv.Value)

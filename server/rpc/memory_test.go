@@ -161,7 +161,12 @@ func TestResponseTooLarge(t *testing.T) {
 		if err != nil {
 			break
 		}
-		n += len(r.RangeResponse.Kvs)
+		for _, kv := range r.RangeResponse.Kvs {
+			if string(kv.Key) != fmt.Sprintf("k%03d", n) || len(kv.Value) != 100<<10 {
+				t.Fatalf("pair %d is %s with %d bytes", n, kv.Key, len(kv.Value))
+			}
+			n++
+		}
 	}
 	if n != 80 {
 		t.Errorf("%d pairs came in chunks", n)

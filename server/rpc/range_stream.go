@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"bytes"
 	"context"
 	"math"
 
@@ -9,11 +8,11 @@ import (
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/requests"
 	"metastore.io/metastore/server/rpc/rpcerr"
-	"metastore.io/metastore/server/store/txn"
 	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -73,32 +72,18 @@ type rangeStreamer struct {
 	headerRev int64
 }
 
-// readKeys reads up to limit keys from the part of the range that has not been sent. If countOnly is set, it
-// counts those keys instead. Otherwise no count is computed, because counting at an old revision has to visit
-// every key.
-func (c *rangeStreamer) readKeys(d *budget.Reservation, limit int64, countOnly bool) (*pb.RangeResponse, error) {
-	// Look up the keyspace for every chunk, because installing a Raft snapshot replaces its state machine.
-	// The new state machine either still has the revision or reports that it is compacted.
-	read := c.server.backend.Keyspace().RangeWithoutCount
-	if countOnly {
-		read = c.server.backend.Keyspace().RangeWithMemoryLimit
-	}
-	resp, err := read(&pb.RangeRequest{
-		Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, Limit: limit,
-		KeysOnly: txn.ReadsKeysOnly(c.chunkRequestOptions) && !countOnly, CountOnly: countOnly,
-	}, d.Grow)
+// countRemainingKeys counts the keys in the part of the range that has not been sent.
+func (c *rangeStreamer) countRemainingKeys() (*pb.RangeResponse, error) {
+	resp, err := c.server.backend.Keyspace().Range(&pb.RangeRequest{Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, CountOnly: true})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
-	}
-	if c.readRev == 0 {
-		c.readRev = resp.Header.Revision
 	}
 	return resp, nil
 }
 
 // sendCount responds to a CountOnly request.
 func (c *rangeStreamer) sendCount(send func(any) error) error {
-	resp, err := c.readKeys(nil, 0, true)
+	resp, err := c.countRemainingKeys()
 	if err == nil {
 		err = c.recheckPermission()
 	}
@@ -130,7 +115,7 @@ func (c *rangeStreamer) sendAllChunks(send func(any) error) error {
 // written to the connection.
 func (c *rangeStreamer) sendChunk(send func(any) error) (last bool, err error) {
 	d := c.server.newMemoryReservation(c.ctx, c.server.responseMemoryBudget)
-	out, last, err := c.readNextChunk(&d)
+	out, extraKVs, err := c.readNextChunk(&d)
 	if err == nil {
 		err = c.recheckPermission()
 	}
@@ -138,8 +123,9 @@ func (c *rangeStreamer) sendChunk(send func(any) error) (last bool, err error) {
 		d.Release()
 		return false, err
 	}
-	size := proto.Size(out)
-	if err := send(codec.WrapWithReservation(out, nil, &d)); err != nil {
+	last = out.Header != nil
+	size := protowire.SizeTag(1) + protowire.SizeBytes(proto.Size(out)+extraKVs.SizeBytes())
+	if err := send(codec.WrapWithReservation(&pb.RangeStreamResponse{RangeResponse: out}, extraKVs, &d)); err != nil {
 		return false, err
 	}
 	c.chunkKeyLimit = nextChunkKeyLimit(c.chunkKeyLimit, size, c.server.opts.MaxRequestBytes)
@@ -149,33 +135,40 @@ func (c *rangeStreamer) sendChunk(send func(any) error) (last bool, err error) {
 	return last, nil
 }
 
-// readNextChunk reads the next chunk of the range, and reserves its memory in d. last is true for the final
-// chunk.
-func (c *rangeStreamer) readNextChunk(d *budget.Reservation) (m *pb.RangeStreamResponse, last bool, err error) {
+// readNextChunk reads the next chunk of the range, and reserves its memory in d. Only the final chunk has a
+// header. The key-value pairs may already be encoded, as in state.RangeEncoded.
+func (c *rangeStreamer) readNextChunk(d *budget.Reservation) (*pb.RangeResponse, codec.EncodedKVs, error) {
 	c.chunkKeyLimit = min(c.chunkKeyLimit, c.remainingKeyCount)
-	resp, err := c.readKeys(d, c.chunkKeyLimit, false)
+	// Look up the keyspace for every chunk, because installing a Raft snapshot replaces its state machine.
+	// The new state machine either still has the revision or reports that it is compacted.
+	res, err := c.server.backend.Keyspace().RangeChunk(&pb.RangeRequest{
+		Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, Limit: c.chunkKeyLimit,
+		KeysOnly: c.chunkRequestOptions.KeysOnly, SortTarget: c.chunkRequestOptions.SortTarget,
+	}, d.Grow)
 	if err != nil {
-		return nil, false, err
+		return nil, nil, rpcerr.ToGRPC(err)
+	}
+	if c.readRev == 0 {
+		c.readRev = res.Rev
 	}
 	if c.headerRev == 0 {
-		c.headerRev = resp.Header.Revision
+		c.headerRev = res.Rev
 	}
-	n := int64(len(resp.Kvs))
-	if resp.More {
-		c.nextKey = append(bytes.Clone(resp.Kvs[n-1].Key), 0)
+	n, more := res.Count, res.NextKey != nil
+	if more {
+		n, c.nextKey = c.chunkKeyLimit, res.NextKey
 	}
-	resp.Kvs = txn.SortAndStripValues(resp.Kvs, c.chunkRequestOptions)
 	c.sentKeyCount += n
 	c.remainingKeyCount -= n
-	out := &pb.RangeResponse{Kvs: resp.Kvs}
-	last = !resp.More || c.remainingKeyCount == 0
-	if last {
-		out.Header, out.More = c.server.newResponseHeaderAt(c.headerRev), resp.More
-		if out.Count, err = c.countTotalKeys(resp.More); err != nil {
-			return nil, false, err
+	out := &pb.RangeResponse{Kvs: res.KVs}
+	out.ProtoReflect().SetUnknown(res.EncodedKVs)
+	if !more || c.remainingKeyCount == 0 {
+		out.Header, out.More = c.server.newResponseHeaderAt(c.headerRev), more
+		if out.Count, err = c.countTotalKeys(more); err != nil {
+			return nil, nil, err
 		}
 	}
-	return &pb.RangeStreamResponse{RangeResponse: out}, last, nil
+	return out, res.MoreEncodedKVs, nil
 }
 
 // countTotalKeys returns the number of keys in the whole range. more indicates that keys remain after the last
@@ -184,7 +177,7 @@ func (c *rangeStreamer) countTotalKeys(more bool) (int64, error) {
 	if !more {
 		return c.sentKeyCount, nil
 	}
-	rest, err := c.readKeys(nil, 0, true)
+	rest, err := c.countRemainingKeys()
 	if err != nil {
 		return 0, err
 	}

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/budget"
@@ -19,8 +20,8 @@ import (
 // handler has returned. A large response is therefore passed to gRPC together with its reservation. The codec
 // releases the reservation when gRPC frees the response's last buffer.
 
-// EncodedKVs holds the encoded key-value pairs of a large RangeResponse, which are sent after the message
-// itself (see state.RangeEncoded).
+// EncodedKVs holds the encoded key-value pairs of a large RangeResponse or RangeStreamResponse, which are sent
+// after the message itself (see state.RangeEncoded).
 type EncodedKVs [][]byte
 
 // SizeBytes returns the total encoded size.
@@ -82,7 +83,7 @@ func (r *largeResponse) Put(b *[]byte) {
 
 func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
 	if pairs := extractEncodedKVs(r.message); pairs != nil {
-		b, err := c.Marshal(r.message)
+		b, err := marshalBeforeKVs(c, r.message, len(pairs)+r.preEncodedKVs.SizeBytes())
 		r.message, r.hasPreEncodedBuffers = nil, true
 		r.unsentBufferCount.Store(int32(1 + len(r.preEncodedKVs)))
 		b = append(b, mem.NewBuffer(&pairs, r))
@@ -105,9 +106,25 @@ func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&b, r)}, nil
 }
 
+// marshalBeforeKVs encodes a response that will be followed by kvBytes of encoded key-value pairs. In a
+// RangeStreamResponse, the pairs belong to the nested RangeResponse, so its length must include them.
+func marshalBeforeKVs(c encoding.CodecV2, m proto.Message, kvBytes int) (mem.BufferSlice, error) {
+	chunk, ok := m.(*pb.RangeStreamResponse)
+	if !ok {
+		return c.Marshal(m)
+	}
+	const rangeResponseTag = 1<<3 | byte(protowire.BytesType)
+	b := protowire.AppendVarint([]byte{rangeResponseTag}, uint64(proto.Size(chunk.RangeResponse)+kvBytes))
+	b, err := proto.MarshalOptions{}.MarshalAppend(b, chunk.RangeResponse)
+	return mem.BufferSlice{mem.SliceBuffer(b)}, err
+}
+
 // extractEncodedKVs removes the pre-encoded key-value pairs from a response and returns them, or nil if there
 // are none. They are sent unchanged after the rest of the response.
 func extractEncodedKVs(m proto.Message) []byte {
+	if chunk, ok := m.(*pb.RangeStreamResponse); ok {
+		m = chunk.RangeResponse
+	}
 	r, ok := m.(*pb.RangeResponse)
 	if !ok {
 		return nil

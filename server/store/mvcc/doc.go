@@ -61,8 +61,8 @@ type RangeOptions struct {
 	// Limit is the maximum number of key-value pairs to return; 0 or less means no limit. It does not affect
 	// the result's Count.
 	Limit int64
-	// SkipCount leaves the result's Count undefined. A read at an old revision can then stop at its limit
-	// instead of visiting the remaining keys to count them.
+	// SkipCount requests the result's NextKey, and leaves its Count undefined if there is one. A read at an old
+	// revision can then stop at its limit instead of visiting the remaining keys to count them.
 	SkipCount bool
 	// CountOnly omits the key-value pairs.
 	CountOnly bool
@@ -95,6 +95,8 @@ type RangeResult struct {
 	MoreEncodedKVs [][]byte
 	// Count is the number of keys in the range, including those beyond the limit.
 	Count int64
+	// NextKey is the first key beyond the limit if RangeOptions.SkipCount was set, or nil if there is none.
+	NextKey []byte
 	// Rev is the store's revision when the read began.
 	Rev int64
 }

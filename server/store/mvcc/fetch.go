@@ -91,13 +91,11 @@ func (f *rowFetcher) reset() {
 // loadPendingKVs loads the rows that f still needs from the engine, and moves f's key-value pairs into res.
 // The caller must not hold Store.mu.
 func (v *readView) loadPendingKVs(f *rowFetcher, res *RangeResult, o RangeOptions) error {
+	if o.ProtobufFieldTag != 0 {
+		return v.loadEncodedKVs(f, res, o)
+	}
 	if err := v.store.loadRows(f, o.ReserveBytes); err != nil {
 		return err
-	}
-	if o.ProtobufFieldTag != 0 {
-		f.appendEncodedRows(res, o.ProtobufFieldTag)
-		f.reset()
-		return nil
 	}
 	if o.ReserveBytes != nil && len(f.pendingKVs) == 0 {
 		if err := o.ReserveBytes(totalKVSizeBytes(f.kvs)); err != nil {
@@ -110,6 +108,23 @@ func (v *readView) loadPendingKVs(f *rowFetcher, res *RangeResult, o RangeOption
 	res.KVs = append(res.KVs, f.kvs...)
 	f.reset()
 	return nil
+}
+
+// loadEncodedKVs is loadPendingKVs for a protobuf-encoded result. It moves the rows to the result about one
+// buffer at a time, so that a long read reuses its scratch memory instead of holding every row twice.
+func (v *readView) loadEncodedKVs(f *rowFetcher, res *RangeResult, o RangeOptions) error {
+	encoded, loaded, sizeBytes := 0, 0, 0
+	err := v.store.loadRowsInBatches(f, o.ReserveBytes, func(batchRows, batchBytes int) {
+		loaded, sizeBytes = loaded+batchRows, sizeBytes+batchBytes
+		if sizeBytes >= responseBufferBytes || loaded == len(f.pendingKVs) {
+			f.appendEncodedRows(res, o.ProtobufFieldTag, f.pendingKVs[encoded:loaded])
+			clear(f.pendingKVs[encoded:loaded])
+			f.scratch.Reset()
+			encoded, sizeBytes = loaded, 0
+		}
+	})
+	f.reset()
+	return err
 }
 
 // responseBufferBytes is the size of each buffer of a protobuf-encoded range result, unless a single
@@ -145,18 +160,15 @@ func NewResponseBuffer(size int) []byte {
 }
 
 // appendEncodedRows appends the raw rows to the result's last buffer, adding buffers as needed.
-func (f *rowFetcher) appendEncodedRows(res *RangeResult, tag byte) {
-	if len(f.pendingKVs) == 0 {
-		return
-	}
+func (f *rowFetcher) appendEncodedRows(res *RangeResult, tag byte, kvs []pendingKV) {
 	last := &res.EncodedKVs
 	if n := len(res.MoreEncodedKVs); n > 0 {
 		last = &res.MoreEncodedKVs[n-1]
 	} else if *last == nil {
-		*last = NewResponseBuffer(max(min(f.estimateResultBytes(), responseBufferBytes), maxEncodedRowBytes(f.pendingKVs[0].encodedRow)))
+		*last = NewResponseBuffer(max(min(f.estimateResultBytes(kvs), responseBufferBytes), maxEncodedRowBytes(kvs[0].encodedRow)))
 	}
-	for i := range f.pendingKVs {
-		row := f.pendingKVs[i].encodedRow
+	for i := range kvs {
+		row := kvs[i].encodedRow
 		if size := maxEncodedRowBytes(row); cap(*last)-len(*last) < size {
 			res.MoreEncodedKVs = append(res.MoreEncodedKVs, NewResponseBuffer(max(size, responseBufferBytes)))
 			last = &res.MoreEncodedKVs[len(res.MoreEncodedKVs)-1]
@@ -172,12 +184,12 @@ func appendRowAsProtoField(to []byte, tag byte, row []byte) []byte {
 // maxEncodedRowBytes returns an upper bound on the size of a row with its tag and length.
 func maxEncodedRowBytes(row []byte) int { return 1 + binary.MaxVarintLen32 + len(row) }
 
-// estimateResultBytes extrapolates the encoded size of the whole range result from the rows in f.pendingKVs.
-func (f *rowFetcher) estimateResultBytes() (size int) {
-	for i := range f.pendingKVs {
-		size += maxEncodedRowBytes(f.pendingKVs[i].encodedRow)
+// estimateResultBytes extrapolates the encoded size of the whole range result from its first rows.
+func (f *rowFetcher) estimateResultBytes(kvs []pendingKV) (size int) {
+	for i := range kvs {
+		size += maxEncodedRowBytes(kvs[i].encodedRow)
 	}
-	if n := int64(len(f.pendingKVs)); f.expectedKVCount > n {
+	if n := int64(len(kvs)); f.expectedKVCount > n {
 		return int(f.expectedKVCount*int64(size)/n) + size/8
 	}
 	return size
@@ -186,6 +198,11 @@ func (f *rowFetcher) estimateResultBytes() (size int) {
 // loadRows loads the rows of f.pendingKVs. All of them must exist in the engine: only a compaction removes
 // rows, and it removes none that a read in progress can see (see Store.pinReader).
 func (s *Store) loadRows(f *rowFetcher, reserve func(int) error) error {
+	return s.loadRowsInBatches(f, reserve, func(int, int) {})
+}
+
+// loadRowsInBatches is like loadRows, and calls onBatch after each batch of consecutive f.pendingKVs.
+func (s *Store) loadRowsInBatches(f *rowFetcher, reserve func(int) error, onBatch func(rows, sizeBytes int)) error {
 	batchRows := maxFetchBatchRows
 	if reserve != nil {
 		batchRows = firstFetchBatchRows
@@ -196,11 +213,11 @@ func (s *Store) loadRows(f *rowFetcher, reserve func(int) error) error {
 		if err != nil {
 			return err
 		}
+		size := 0
+		for i := range rest[:n] {
+			size += rest[i].sizeBytes()
+		}
 		if reserve != nil {
-			size := 0
-			for i := range rest[:n] {
-				size += rest[i].sizeBytes()
-			}
 			if err := reserve(size - reservedBytes); err != nil {
 				return err
 			}
@@ -211,6 +228,7 @@ func (s *Store) loadRows(f *rowFetcher, reserve func(int) error) error {
 				batchRows = min(batchRows, 2*n)
 			}
 		}
+		onBatch(n, size)
 		rest = rest[n:]
 	}
 	return nil
@@ -279,7 +297,9 @@ func (s *Store) loadRowBatch(f *rowFetcher, batch []pendingKV, reserve func(int)
 			if err := batch[p.batchIndex].setRow(row); err != nil {
 				return reservedBytes, err
 			}
-			f.rowsToCache = append(f.rowsToCache, cachedRow{rowRevision{p.mainRev, p.subRev}, row})
+			if len(f.pendingKVs) < minLongReadRows || len(row) < minLargeRowBytes {
+				f.rowsToCache = append(f.rowsToCache, cachedRow{rowRevision{p.mainRev, p.subRev}, row})
+			}
 			size += batch[p.batchIndex].sizeBytes()
 		}
 		if s.rowCache != nil && !f.skipCache {

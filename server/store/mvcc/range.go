@@ -99,16 +99,23 @@ func (v *readView) read(key, end []byte, rev int64, o RangeOptions) (RangeResult
 		return res, v.loadPendingKVs(f, &res, o)
 	}
 	to := RangeEndToUpperBound(end)
-	countKnown := rev == v.currentRev && v.readBeforeRev.Main == 0
-	if countKnown {
-		res.Count = v.countKeys(key, to)
-		if o.CountOnly {
-			v.store.mu.RUnlock()
-			return res, nil
+	switch {
+	case rev == v.currentRev && v.readBeforeRev.Main == 0:
+		res.Count = v.countLatestKeys(key, to)
+	case o.CountOnly || o.Limit > 0 && !o.SkipCount:
+		var err error
+		if res.Count, err = v.countOldKeys(key, to, rev, o); err != nil {
+			return res, err
 		}
-		f.expectedKVCount = applyLimitToCount(res.Count, o.Limit)
+		v.store.mu.RLock()
 	}
-	return res, v.readRange(f, &res, key, to, rev, o, countKnown)
+	if o.CountOnly {
+		v.store.mu.RUnlock()
+		return res, nil
+	}
+	f.expectedKVCount = applyLimitToCount(res.Count, o.Limit)
+	err := v.readRange(f, &res, key, to, rev, o)
+	return res, err
 }
 
 // singleKeyResult holds the result of a single-key read in one allocation.
@@ -162,60 +169,52 @@ func applyLimitToCount(count, limit int64) int64 {
 	return count
 }
 
-// countKeys returns the number of keys in a range at the view's latest revision. The caller must hold Store.mu.
-func (v *readView) countKeys(from, to []byte) int64 {
-	if v.stagingWriter != nil {
-		return v.store.index.CountLiveKeys(from, to)
-	}
-	return v.store.index.CountPublishedKeys(from, to)
-}
-
 // readRange reads a range in chunks. It must be called with Store.mu read-locked, and releases it. Dropping
 // the lock between chunks is safe: revisions up to rev are immutable, later ones are ignored, and a new
 // compaction waits for this read before it removes anything (see Store.pinReader).
-func (v *readView) readRange(f *rowFetcher, res *RangeResult, from, to []byte, rev int64, o RangeOptions, countKnown bool) error {
+func (v *readView) readRange(f *rowFetcher, res *RangeResult, from, to []byte, rev int64, o RangeOptions) error {
 	walk := chunkedIndexIterator{fromKey: from, toKey: to}
-	wantPairs := !o.CountOnly
-	limit := o.Limit
-	var total, pairsRead int64
+	var pairsRead int64
 	for {
 		more := walk.visitNextChunk(v.store.index, func(id keyindex.KeyID, _ bool) bool {
-			full := o.CountOnly || limit > 0 && pairsRead >= limit
-			if full {
-				if countKnown || o.SkipCount && wantPairs {
-					return false
-				}
-				if _, ok := v.visibleRevision(id, rev); ok {
-					total++
+			if o.Limit <= 0 || pairsRead < o.Limit {
+				if v.collectKeyIfVisible(f, id, rev, o) {
+					pairsRead++
 				}
 				return true
 			}
-			if v.collectKeyIfVisible(f, id, rev, o) {
-				total++
-				pairsRead++
+			if !o.SkipCount {
+				return false
 			}
-			return true
+			_, visible := v.visibleRevision(id, rev)
+			if visible {
+				res.NextKey = v.store.index.AppendKey([]byte{}, id)
+			}
+			return !visible
 		})
 		v.store.mu.RUnlock()
-		if wantPairs && (!more || len(f.pendingKVs) >= maxFetchBatchRows || len(f.kvs) > len(f.pendingKVs)) {
+		if !more || len(f.pendingKVs) >= maxFetchBatchRows || len(f.kvs) > len(f.pendingKVs) {
 			if err := v.loadPendingKVs(f, res, o); err != nil {
 				return err
 			}
 		}
 		if !more {
-			break
+			res.Count = max(res.Count, pairsRead) // the range was not counted in advance if reading it counts it
+			return nil
 		}
-		if o.ReserveBytes != nil { // call ReserveBytes with 0, so that the caller can abort the read if its client has disconnected
-			if err := o.ReserveBytes(0); err != nil {
-				return err
-			}
+		if err := o.checkAborted(); err != nil {
+			return err
 		}
 		v.store.mu.RLock()
 	}
-	if !countKnown {
-		res.Count = total
+}
+
+// checkAborted reserves 0 bytes, so that the caller can abort a long read if its client has disconnected.
+func (o *RangeOptions) checkAborted() error {
+	if o.ReserveBytes == nil {
+		return nil
 	}
-	return nil
+	return o.ReserveBytes(0)
 }
 
 // chunkedIndexIterator iterates over a range of the index in chunks of bounded length.

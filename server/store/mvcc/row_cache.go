@@ -25,6 +25,10 @@ const (
 	// maxChunksPerEviction limits how many chunks the row cache evicts at a time, because eviction blocks
 	// readers.
 	maxChunksPerEviction = 8
+	// A read of at least minLongReadRows rows does not cache those of minLargeRowBytes or more. A list of pods
+	// would otherwise copy every row, only to evict the rows that are read repeatedly.
+	minLongReadRows  = 32
+	minLargeRowBytes = 4 << 10
 )
 
 // rowCache is a FIFO cache of rows read from an on-disk engine. It needs no invalidation: the row of a

@@ -157,3 +157,19 @@ func TestRowCacheConcurrently(t *testing.T) {
 	}
 	all.Wait()
 }
+
+// A long read caches only its small rows. A short read caches large rows too.
+func TestLongReadsDoNotCacheLargeRows(t *testing.T) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	command(t, s, func(w *Writer) {
+		for i := range minLongReadRows {
+			w.Put(fmt.Appendf(nil, "large%d", i), make([]byte, minLargeRowBytes), 0)
+		}
+		w.Put([]byte("small"), nil, 0)
+	})
+	for _, c := range []struct{ limit, want int }{{0, 1}, {2, 3}} {
+		if _, err := s.Range([]byte{0}, []byte{0}, RangeOptions{Limit: int64(c.limit)}); err != nil || s.rowCache.locations.rowCount != c.want {
+			t.Errorf("limit %d: %d rows are cached, want %d, %v", c.limit, s.rowCache.locations.rowCount, c.want, err)
+		}
+	}
+}

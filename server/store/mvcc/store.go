@@ -17,6 +17,8 @@ type Store struct {
 	prefix engine.KeyPrefix
 	// rowCache caches rows read from an on-disk engine. It is nil for a memory engine.
 	rowCache *rowCache
+	// countCache caches the key counts of paginated lists.
+	countCache countCache
 	// sharesEngine is set if this is one of many stores in the engine; see OpenShared.
 	sharesEngine bool
 

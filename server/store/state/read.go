@@ -64,22 +64,31 @@ func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m 
 // rangeResponseKVsTag is the tag of RangeResponse.kvs: number << 3 | wire type.
 const rangeResponseKVsTag = 2<<3 | 2
 
-// RangeWithoutCount is like RangeWithMemoryLimit, but leaves Count undefined. That lets a read at an old revision stop
-// at its limit.
-func (k *Keyspace) RangeWithoutCount(r *pb.RangeRequest, reserve ReserveBytesFunc) (*pb.RangeResponse, error) {
-	return txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve, skipCount: true}, r)
+// RangeChunk reads one chunk of a RangeStream: the first r.Limit keys, sorted as r specifies. Like RangeEncoded,
+// it returns the key-value pairs already encoded if it can. It does not count the keys beyond the limit; see
+// mvcc.RangeOptions.SkipCount.
+func (k *Keyspace) RangeChunk(r *pb.RangeRequest, reserve ReserveBytesFunc) (mvcc.RangeResult, error) {
+	o := mvcc.RangeOptions{Rev: r.Revision, Limit: r.Limit, SkipCount: true, KeysOnly: txn.ReadsKeysOnly(r), ReserveBytes: reserve}
+	if txn.ReturnsKVsAsStored(r) {
+		o.ProtobufFieldTag = rangeResponseKVsTag
+	}
+	res, err := k.kv.Range(r.Key, r.RangeEnd, o)
+	if err != nil {
+		return mvcc.RangeResult{}, err
+	}
+	res.KVs = txn.SortAndStripValues(res.KVs, r)
+	return res, nil
 }
 
 // latestRevisionReader reads an MVCC store at the latest revision that is visible to clients.
 type latestRevisionReader struct {
 	kv                  *mvcc.Store
 	reserveBytes        ReserveBytesFunc
-	skipCount           bool
 	nonBlockingMaxBytes int
 }
 
 func (c latestRevisionReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	o.SkipCount, o.ReserveBytes, o.NonBlockingMaxBytes = o.SkipCount || c.skipCount, c.reserveBytes, c.nonBlockingMaxBytes
+	o.ReserveBytes, o.NonBlockingMaxBytes = c.reserveBytes, c.nonBlockingMaxBytes
 	return c.kv.Range(key, end, o)
 }
 
