@@ -23,6 +23,7 @@ import (
 
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -55,6 +56,7 @@ func fillRest(t *testing.T, n *Node) {
 	for range 8 {
 		g.put("last", "words")
 	}
+	g.checkpoint(n, 1)
 	_, member, err := n.dataDir.Metadata().ParseClusterAndMemberID()
 	g.must(nil, err)
 	g.must(pb.NewMaintenanceClient(g.c.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{
@@ -75,6 +77,15 @@ func (g *goldenFiller) must(_ any, err error) {
 	if err != nil {
 		g.t.Fatal(err)
 	}
+}
+
+// checkpoint halves the remaining TTL of the i-th lease of the default keyspace.
+func (g *goldenFiller) checkpoint(n *Node, i int) {
+	g.t.Helper()
+	d := n.firstGroupDriver
+	l, _ := d.Machine().Leases().Lookup(d.Machine().Leases().ListIDs()[i])
+	r, _, err := d.Propose(g.t.Context(), state.NewLeaseCheckpointCommand(d.Status().Term, []lease.Checkpoint{{ID: l.ID, RemainingTTLSeconds: l.TTLSeconds / 2}}))
+	g.must(nil, errors.Join(err, r.Err))
 }
 
 // groups adds a second group, with one keyspace created in it and one moved to it.

@@ -122,6 +122,7 @@ type goldenEvents struct {
 type goldenLease struct {
 	ID, GrantedTTL int64
 	Keys           [][]byte
+	RemainingTTL   int64 `json:",omitempty"`
 }
 
 // record reads all data from a member's state machine. rev is the newest revision of the default keyspace to
@@ -185,7 +186,7 @@ func recordStore(t *testing.T, k *state.Keyspace, rev int64) goldenStore {
 	leases := k.Leases()
 	for _, id := range leases.ListIDs() {
 		l, _ := leases.Lookup(id)
-		g.Leases = append(g.Leases, goldenLease{int64(id), l.TTLSeconds, leases.AttachedKeys(id)})
+		g.Leases = append(g.Leases, goldenLease{int64(id), l.TTLSeconds, leases.AttachedKeys(id), l.RemainingTTLSeconds})
 	}
 	users := k.Auth()
 	g.AuthEnabled, g.AuthRevision, g.Users, g.Roles = users.Enabled(), users.Revision(), users.Users(), users.Roles()
@@ -291,6 +292,9 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 	}
 	if want.Level >= state.FeatureLevelSoftDelete && (len(want.Retired) != 2 || want.Retired[1].Revision < 10) {
 		t.Fatalf("the answers about deleted keyspaces are not complete: %+v", want.Retired)
+	}
+	if want.Level >= state.FeatureLevelLeaseCheckpoints && !slices.ContainsFunc(want.Leases, func(l goldenLease) bool { return l.RemainingTTL > 0 }) {
+		t.Fatalf("no lease has a checkpoint: %+v", want.Leases)
 	}
 	dir := filepath.Join(t.TempDir(), "data")
 	untar(t, packed, dir)

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"net"
+	"time"
 
 	"go.etcd.io/etcd/pkg/v3/featuregate"
 )
@@ -18,13 +19,13 @@ const (
 	InitialCorruptCheck featuregate.Feature = "InitialCorruptCheck"
 	// CompactHashCheck makes each compaction hash the store, and the leader compare the members' hashes.
 	CompactHashCheck featuregate.Feature = "CompactHashCheck"
-	// The two lease checkpoint gates have no effect, because a new leader always resets each lease to its
-	// full TTL.
-	leaseCheckpointGate        featuregate.Feature = "LeaseCheckpoint"
+	// leaseCheckpointGate makes the leader replicate the remaining TTLs of leases.
+	leaseCheckpointGate featuregate.Feature = "LeaseCheckpoint"
+	// This gate adds nothing to leaseCheckpointGate: as in etcd since v3.6, checkpoints are always persisted.
 	leaseCheckpointPersistGate featuregate.Feature = "LeaseCheckpointPersist"
 	// This gate has no effect: a transaction always reads its own writes without copying them.
 	txnModeWriteWithSharedBufferGate featuregate.Feature = "TxnModeWriteWithSharedBuffer"
-	// This gate has no effect: lease keep-alives never wait for the Raft log.
+	// This gate has no effect: lease keep-alives wait for the Raft log only to clear a checkpoint.
 	fastLeaseKeepAliveGate featuregate.Feature = "FastLeaseKeepAlive"
 	// This gate has no effect. Lease revocations need no priority, because leases that expire together are
 	// revoked in a single Raft entry.
@@ -58,6 +59,15 @@ func (c *Config) validateFeatureGates() error {
 		return errors.New("--feature-gates=LeaseCheckpointPersist=true is not valid: it requires LeaseCheckpoint=true, too")
 	}
 	return nil
+}
+
+// LeaseCheckpointInterval returns the time between two checkpoints of a lease, which is the same as in etcd, or 0
+// if checkpoints are disabled.
+func (c *Config) LeaseCheckpointInterval() time.Duration {
+	if !c.FeatureGates.Enabled(leaseCheckpointGate) {
+		return 0
+	}
+	return 5 * time.Minute
 }
 
 // PeerSourceAddress returns the source address for connections to peers, or nil to let the OS choose.

@@ -96,6 +96,7 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 	if len(o.AdditionalKeyspaces) > 0 {
 		m.FeatureLevel = int(state.MaxSupportedFeatureLevel)
 	}
+	file.SetFeatureLevel(max(m.InitialFeatureLevel, state.FeatureLevel(m.FeatureLevel)))
 	if err := s.DataDir.WriteMetadata(m); err != nil {
 		return err
 	}
@@ -115,6 +116,7 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 	}
 	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		m.ClusterID = strconv.FormatUint(clusterID, 16)
+		m.FeatureLevel = max(m.FeatureLevel, int(file.CopiedFeatureLevel()))
 		return s.MarkInitialized(m)
 	})
 }
@@ -127,6 +129,12 @@ func (s *Storage) importSnapshot(ctx context.Context, e engine.Engine, file *etc
 		return 0, err
 	}
 	s.warnMissingLeases(file, "default")
+	// Such rows change the digest, so members that were restored without them cannot join this cluster.
+	if l := file.CopiedFeatureLevel(); l > state.FeatureLevelInitial {
+		if err := state.BootstrapFeatureLevel(e, state.FirstGroup, l); err != nil {
+			return 0, err
+		}
+	}
 	var digest restoreDigest
 	digest.addKeyspace(state.KeyspaceInfo{}, file.CopiedContentDigest())
 	if err := s.importKeyspaces(ctx, e, o, rev, &digest); err != nil {

@@ -53,6 +53,7 @@ func (s *Storage) importKeyspaces(ctx context.Context, e engine.Engine, o Restor
 	restored := make([]state.RestoredKeyspace, 0, len(o.AdditionalKeyspaces))
 	for _, k := range o.AdditionalKeyspaces {
 		err := o.withKeyspaceSnapshot(k, func(file *etcdsnap.File) error {
+			file.SetFeatureLevel(state.MaxSupportedFeatureLevel)
 			rev, err := file.CopyToEngine(ctx, state.WithBatchedLoad(e), state.KeyspacePrefix(k.Info.ID), o.RevisionBumpAmount, nil)
 			restored = append(restored, state.RestoredKeyspace{KeyspaceInfo: k.Info, Rev: rev})
 			if o.RevisionBumpAmount > 0 {

@@ -159,6 +159,9 @@ type Config struct {
 	MaxPendingProposalBytes int
 	// RequestTimeout limits how long a request waits for Raft.
 	RequestTimeout time.Duration
+	// LeaseCheckpointInterval is how often this member, as the leader, replicates the remaining TTLs of leases.
+	// 0 disables checkpoints.
+	LeaseCheckpointInterval time.Duration
 	// Version is this member's MetaStore version, which it reports to its peers.
 	Version string
 	// PrepareFeatureLevel marks the data directory so that versions that do not support the feature level refuse to

@@ -45,6 +45,7 @@ func (d *Driver) stepRaft(ticked bool) error {
 		d.checkHeartbeatDelay()
 		d.updateLeaseClock()
 		d.expireLeases()
+		d.checkpointLeases()
 		d.discoverLeader()
 		d.checkLeaderless()
 		d.tickLogRetention()

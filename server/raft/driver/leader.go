@@ -31,6 +31,8 @@ type leaderState struct {
 	// nextLeaseRegistryIndex is the position in leaseRegistries at which expireLeases starts, so that a keyspace
 	// with many expired leases does not starve the others.
 	nextLeaseRegistryIndex int
+	// checkpointProposals holds at most one proposal per lease registry. It outlives the leadership.
+	checkpointProposals []*leaseCheckpointProposal
 }
 
 // keyspaceLeases is the lease registry of one keyspace.
@@ -49,8 +51,8 @@ func (d *Driver) LeaderChanged() <-chan struct{} {
 }
 
 // handleLeaderChange notifies waiters of a leader change, and promotes or demotes the lease registries, since only
-// the leader expires leases. A new leader resets each lease to its full TTL, because it does not know when
-// the lease was last renewed.
+// the leader expires leases. A new leader resets each lease to its checkpoint or its full TTL, because it
+// does not know when the lease was last renewed.
 func (d *Driver) handleLeaderChange() {
 	s := d.replica.Status()
 	d.leaderState.mu.Lock()

@@ -62,10 +62,15 @@ const leaseRevokePollInterval = 20 * time.Millisecond
 
 // serveLeaseRequest serves a lease request on the leader. As in etcd, the response to a keep-alive for an expired
 // lease is delayed until the lease and its keys are deleted. If the leader changes first, the new leader
-// responds.
+// responds. A keep-alive for a lease with a checkpoint first clears the checkpoint.
 func (d *Driver) serveLeaseRequest(ctx context.Context, kind string, r leaseRequest) (peerCallResponse, error) {
 	for {
 		a, err := d.tryServeLeaseRequest(ctx, kind, r)
+		if errors.Is(err, lease.ErrCheckpointed) {
+			if err = d.clearLeaseCheckpoint(ctx, r); err == nil {
+				continue
+			}
+		}
 		if !errors.Is(err, lease.ErrExpired) {
 			return a, err
 		}

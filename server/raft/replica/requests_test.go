@@ -148,6 +148,8 @@ func (g *requestGenerator) command(term uint64) state.Command {
 		return encode(state.KindTxn, g.txn(2, false))
 	case n < 906:
 		return encode(state.KindCompact, &pb.CompactionRequest{Revision: g.revision()})
+	case n < 915:
+		return state.NewLeaseCheckpointCommand(term-uint64(g.rng.IntN(2)), []lease.Checkpoint{{ID: lease.ID(g.lease()), RemainingTTLSeconds: g.rng.Int64N(1 << 33)}, {ID: lease.ID(g.lease())}})
 	case n < 945:
 		return encode(state.KindLeaseGrant, &pb.LeaseGrantRequest{ID: g.lease(), TTL: g.rng.Int64N(1 << 34)})
 	case n < 955:

@@ -258,6 +258,7 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 	// keyspace's data may not store them.
 	settings := s.opts.Catalog.CatalogEntry(k).Settings
 	quota, size, count := access.EffectiveQuotaBytes(settings, s.opts.QuotaBytes), int64(0), 0
+	file.SetFeatureLevel(s.opts.Backend.Keyspace().FeatureLevel())
 	err := file.ExportRows(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {
 			size += int64(len(r.Key) + len(r.Value))

@@ -25,7 +25,7 @@ func (d *contentDigest) addRow(bucket, key, value []byte) {
 
 // addMetadata adds the compaction revisions, leases, users and roles to the digest. That is everything that
 // CopyToEngine copies apart from the key bucket.
-func (d *contentDigest) addMetadata(tx *bbolt.Tx, c SnapshotMetadata) error {
+func (d *contentDigest) addMetadata(tx *bbolt.Tx, c SnapshotMetadata, keepLeaseCheckpoints bool) error {
 	d.addRow(metaBucketName, scheduledCompactRevKey, encodeUint64(uint64(c.Compaction.ScheduledRev)))
 	d.addRow(metaBucketName, finishedCompactRevKey, encodeUint64(uint64(c.Compaction.FinishedRev)))
 	for _, name := range [][]byte{leaseBucketName, authBucketName, authUsersBucketName, authRolesBucketName} {
@@ -34,13 +34,16 @@ func (d *contentDigest) addMetadata(tx *bbolt.Tx, c SnapshotMetadata) error {
 			continue
 		}
 		err := b.ForEach(func(k, v []byte) error {
-			// Hash only the granted TTL of a lease, because its remaining TTL is not restored.
+			// Hash the remaining TTL of a lease only if it is restored.
 			if string(name) == string(leaseBucketName) {
 				l, err := parseLease(k, v)
 				if err != nil {
 					return err
 				}
 				v = encodeUint64(uint64(l.TTLSeconds))
+				if keepLeaseCheckpoints && l.RemainingTTLSeconds != 0 {
+					v = binary.BigEndian.AppendUint64(v, uint64(l.RemainingTTLSeconds))
+				}
 			}
 			d.addRow(name, k, v)
 			return nil

@@ -22,6 +22,7 @@ const exportChunkBytes = 32 << 10
 func (f *File) ExportRows(prefix engine.KeyPrefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
 	return f.withReadTx(func(tx *bbolt.Tx) error {
 		c := engineImporter{keyPrefix: prefix, batch: engine.NewBatch(), applyBatch: func(b *engine.Batch) error { return put(nil, b) }}
+		c.keepLeaseCheckpoints = f.keepLeaseCheckpoints
 		var err error
 		if c.metadata, err = readSnapshotMetadata(tx); err != nil {
 			return err

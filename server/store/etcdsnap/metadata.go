@@ -125,18 +125,22 @@ func parseMainRevision(b []byte) (int64, error) {
 	return main, nil
 }
 
-// These are the field numbers of leasepb.Lease. The third field, the remaining TTL, is not needed, because a
-// new leader resets every lease to its full TTL.
+// These are the field numbers of leasepb.Lease.
 const (
-	leaseFieldID  protowire.Number = 1
-	leaseFieldTTL protowire.Number = 2
+	leaseFieldID           protowire.Number = 1
+	leaseFieldTTL          protowire.Number = 2
+	leaseFieldRemainingTTL protowire.Number = 3
 )
 
 func leaseKey(id lease.ID) []byte { return encodeUint64(uint64(id)) }
 
 func appendLease(b []byte, l lease.Lease) []byte {
 	b = protowire.AppendVarint(protowire.AppendTag(b, leaseFieldID, protowire.VarintType), uint64(l.ID))
-	return protowire.AppendVarint(protowire.AppendTag(b, leaseFieldTTL, protowire.VarintType), uint64(l.TTLSeconds))
+	b = protowire.AppendVarint(protowire.AppendTag(b, leaseFieldTTL, protowire.VarintType), uint64(l.TTLSeconds))
+	if l.RemainingTTLSeconds != 0 {
+		b = protowire.AppendVarint(protowire.AppendTag(b, leaseFieldRemainingTTL, protowire.VarintType), uint64(l.RemainingTTLSeconds))
+	}
+	return b
 }
 
 // parseLease decodes a row of the lease bucket.
@@ -156,6 +160,8 @@ func parseLease(key, value []byte) (l lease.Lease, err error) {
 				l.ID = lease.ID(v)
 			case leaseFieldTTL:
 				l.TTLSeconds = int64(v)
+			case leaseFieldRemainingTTL:
+				l.RemainingTTLSeconds = int64(v)
 			}
 		}
 		rest = rest[n:]
@@ -164,5 +170,5 @@ func parseLease(key, value []byte) (l lease.Lease, err error) {
 		return l, fmt.Errorf("lease %x: invalid row with ID %x and a TTL of %d seconds: %w", key, int64(l.ID), l.TTLSeconds, engine.ErrCorrupt)
 	}
 	l.TTLSeconds = max(l.TTLSeconds, 1)
-	return l, nil
+	return l.WithCheckpoint(l.RemainingTTLSeconds), nil
 }

@@ -45,6 +45,8 @@ type File struct {
 	// missingLeaseKeyCount is the number of keys that were copied without their lease, because the lease is
 	// not in the file.
 	missingLeaseKeyCount int
+	// keepLeaseCheckpoints is set by SetFeatureLevel, and copiedLeaseCheckpoints is read by CopiedFeatureLevel.
+	keepLeaseCheckpoints, copiedLeaseCheckpoints bool
 	// copiedContentDigest is the hash of the data that the last CopyToEngine call copied.
 	copiedContentDigest contentDigest
 }

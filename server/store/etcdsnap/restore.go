@@ -60,6 +60,7 @@ type IndexCheckpointWriter func(write func(io.WriterAt) error) error
 func (f *File) CopyToEngine(ctx context.Context, into engine.Engine, prefix engine.KeyPrefix, bump uint64, checkpoint IndexCheckpointWriter) (rev int64, err error) {
 	err = f.withReadTx(func(tx *bbolt.Tx) error {
 		c := engineImporter{engine: into, applyBatch: into.Apply, keyPrefix: prefix, batch: engine.NewBatch(), mvccLoader: mvcc.NewBulkLoadIndexer(prefix), checkpointWriter: checkpoint}
+		c.keepLeaseCheckpoints = f.keepLeaseCheckpoints
 		defer c.checkpointWG.Wait()
 		if c.metadata, err = readSnapshotMetadata(tx); err != nil {
 			return err
@@ -87,9 +88,24 @@ func (f *File) CopyToEngine(ctx context.Context, into engine.Engine, prefix engi
 		}
 		rev = c.mvccLoader.Rev(c.metadata.Compaction)
 		f.copiedContentDigest = contentDigest(c.keysDigest.Load())
-		return f.copiedContentDigest.addMetadata(tx, c.metadata)
+		f.copiedLeaseCheckpoints = c.copiedLeaseCheckpoints
+		return f.copiedContentDigest.addMetadata(tx, c.metadata, f.keepLeaseCheckpoints)
 	})
 	return rev, err
+}
+
+// SetFeatureLevel sets the highest feature level that the rows from CopyToEngine and ExportRows may require. Below
+// state.FeatureLevelLeaseCheckpoints, and by default, they omit the remaining TTLs of leases.
+func (f *File) SetFeatureLevel(l state.FeatureLevel) {
+	f.keepLeaseCheckpoints = l >= state.FeatureLevelLeaseCheckpoints
+}
+
+// CopiedFeatureLevel returns the feature level that the rows from the last CopyToEngine require.
+func (f *File) CopiedFeatureLevel() state.FeatureLevel {
+	if f.copiedLeaseCheckpoints {
+		return state.FeatureLevelLeaseCheckpoints
+	}
+	return state.FeatureLevelInitial
 }
 
 // MissingLeaseKeyCount returns the number of keys that the last CopyToEngine copied without their lease, because
@@ -176,6 +192,8 @@ type engineImporter struct {
 	// keysDigest accumulates the contentDigest of etcd's key bucket. Each goroutine that copies a range of
 	// the bucket adds the digest of its rows.
 	keysDigest atomic.Uint64
+	// keepLeaseCheckpoints is set if the remaining TTLs of leases are copied, and copiedLeaseCheckpoints once one was.
+	keepLeaseCheckpoints, copiedLeaseCheckpoints bool
 }
 
 // flushBatchIfFull writes the batch if it has reached maxCopyBatchBytes.
@@ -293,6 +311,10 @@ func (c *engineImporter) copyLeases(tx *bbolt.Tx) error {
 		if err != nil {
 			return err
 		}
+		if !c.keepLeaseCheckpoints {
+			l.RemainingTTLSeconds = 0
+		}
+		c.copiedLeaseCheckpoints = c.copiedLeaseCheckpoints || l.RemainingTTLSeconds != 0
 		l.WriteToBatch(c.batch, c.keyPrefix)
 		return c.flushBatchIfFull()
 	})

@@ -20,14 +20,15 @@ const (
 )
 
 // Promote makes this registry the primary, the one that expires leases, and starts the expiry timers. Each
-// lease gets its full TTL plus extend, because this member does not know when the previous leader last
-// renewed it. The calling goroutine also sends Raft heartbeats and must not stall, so Promote starts only
-// some timers and later PollExpired calls start the rest.
+// lease gets extend plus its checkpoint or, without one, its full TTL, because this member does not know when
+// the previous leader last renewed it. The calling goroutine also sends Raft heartbeats and must not stall, so
+// Promote starts only some timers and later PollExpired calls start the rest.
 func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.isPrimary, r.promotedAt, r.promotionTTLExtension = true, now, max(extend, 0)
 	r.promotionCount++
+	r.checkpoints.roundStartedAt, r.checkpoints.unvisitedCount = now, 0
 	clear(r.leasesAwaitingTimer)
 	r.expiryQueue, r.pendingTimerCount = expiryQueue{}, len(r.leaseList)
 	r.startPendingTimers(now)
@@ -65,7 +66,8 @@ func (r *Registry) IsPrimary() bool {
 	return r.isPrimary
 }
 
-// Renew extends a lease to expire one TTL from now. It returns ErrExpired if the lease has already expired.
+// Renew extends a lease to expire one TTL from now. It returns ErrExpired if the lease has already expired,
+// and ErrCheckpointed if the renewal must not be acknowledged yet.
 func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,13 +78,20 @@ func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	if e.remainingTTL(now) == 0 {
 		return 0, ErrExpired
 	}
-	// Never move a deadline earlier, because that would cancel the TTL extension granted by Promote. The
-	// expiry queue is not updated here; PollExpired repositions the lease when it reaches the front.
-	if deadline := now.Add(e.ttl()); deadline.After(e.deadline) {
-		e.deadline = deadline
+	e.extendDeadline(now.Add(e.ttl())) // first, so that the lease does not expire while its checkpoint is cleared
+	if e.RemainingTTLSeconds > 0 || r.checkpoints.inFlight[id] != nil {
+		return 0, ErrCheckpointed
 	}
 	r.observer.Renewed()
 	return e.TTLSeconds, nil
+}
+
+// extendDeadline never moves a deadline earlier, because that would cancel the TTL extension granted by Promote.
+// The expiry queue is not updated here; PollExpired repositions the lease when it reaches the front.
+func (e *leaseEntry) extendDeadline(to time.Time) {
+	if to.After(e.deadline) {
+		e.deadline = to
+	}
 }
 
 // RemainingTTL returns the time until a lease expires, or 0 if it has expired.
@@ -169,7 +178,8 @@ func (r *Registry) initialDeadline(e *leaseEntry, now time.Time) time.Time {
 	if _, granted := r.leasesAwaitingTimer[e.ID]; granted {
 		return now.Add(e.ttl())
 	}
-	return r.promotedAt.Add(e.ttl() + r.promotionTTLExtension)
+	seconds := min(cmp.Or(e.RemainingTTLSeconds, e.TTLSeconds), MaxTTLSeconds)
+	return r.promotedAt.Add(time.Duration(seconds)*time.Second + r.promotionTTLExtension)
 }
 
 // PollExpired returns expired leases in order of expiry, and the total number of their attached keys. It

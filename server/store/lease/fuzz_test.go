@@ -11,6 +11,8 @@ import (
 func FuzzRow(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 0, 0, 0, 0, 7}, []byte{1, 0, 0, 0, 0, 0, 0, 0, 60})
 	f.Add([]byte{0xff, 0, 0, 0, 0, 0, 0, 7}, []byte{2, 0, 0, 0, 0, 0, 0, 0, 60})
+	f.Add([]byte{0, 0, 0, 0, 0, 0, 0, 7}, []byte{2, 0, 0, 0, 0, 0, 0, 0, 60, 0, 0, 0, 0, 0, 0, 0, 9})
+	f.Add([]byte{0, 0, 0, 0, 0, 0, 0, 7}, []byte{2, 0, 0, 0, 0, 0, 0, 0, 60, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Add([]byte{1}, []byte{})
 	f.Fuzz(func(t *testing.T, id, value []byte) {
 		l, err := decodeRow(id, value)

@@ -1,13 +1,13 @@
 // Package lease manages the leases of one keyspace, like etcd's lessor: their rows in the engine, their
 // attached keys and, on the leader only, their expiry timers.
 //
-// Leases and attached keys are replicated state. Package state calls Grant, Revoke, AttachKey and DetachKey
-// while applying entries, and these methods do not read the clock.
+// Leases and attached keys are replicated state. Package state calls Grant, Revoke, AttachKey, DetachKey
+// and ApplyCheckpoint while applying entries, and these methods do not read the clock.
 //
 // Expiry timers are not replicated. On the leader, the Raft driver promotes the registry to primary, renews
 // leases, polls for expired ones and proposes their revocation, passing the current time with each call. A
 // lease is never reported as expired before its TTL has elapsed since the last renewal, or before its TTL
-// plus the extension has elapsed since a promotion.
+// (or its checkpoint; see checkpoint.go) plus the extension has elapsed since a promotion.
 //
 // All methods are safe for concurrent use, but only the apply goroutine may call those that change replicated
 // state.
@@ -42,10 +42,12 @@ var (
 // ErrExpired means that a lease has expired but has not been revoked yet, so it and its keys still exist.
 var ErrExpired = errors.New("lease expired")
 
-// Lease is the replicated state of a lease: its ID and TTL.
+// Lease is the replicated state of a lease.
 type Lease struct {
 	ID         ID
 	TTLSeconds int64
+	// RemainingTTLSeconds is the lease's last checkpoint, or 0 if it has none. It is less than TTLSeconds.
+	RemainingTTLSeconds int64
 }
 
 // leaseEntry is the registry's state for one lease. deadline, nextCheckAt, reportedExpired and heapIndex are valid
@@ -123,16 +125,24 @@ type Registry struct {
 	// promotionCount is the number of times that this registry has become the primary, which happens when the
 	// member becomes leader.
 	promotionCount uint32
+
+	checkpoints checkpointState
 }
 
 // Each lease is one row in engine.MetaSpace:
 //
 //	key:   keyspace prefix (4 bytes, BE) | "lease/" | ID (8 bytes, BE)
 //	value: version (1 byte: 1) | TTL in seconds (8 bytes, BE)
+//	   or: version (1 byte: 2) | TTL in seconds (8 bytes, BE) | remaining TTL in seconds (8 bytes, BE)
+//
+// Version 2 is used only while the lease has a checkpoint, and requires feature level 10.
 const (
 	rowPrefix        = "lease/"
 	rowFormatVersion = 1
 	rowValueBytes    = 9
+
+	checkpointRowFormatVersion = 2
+	checkpointRowValueBytes    = 17
 )
 
 func rowKey(prefix engine.KeyPrefix, id ID) []byte {
@@ -194,22 +204,30 @@ func ForEachStoredLease(r engine.Reader, prefix engine.KeyPrefix, fn func(Lease)
 
 // WriteToBatch adds the lease's row to b.
 func (l Lease) WriteToBatch(b *engine.Batch, prefix engine.KeyPrefix) {
-	value := make([]byte, 1, rowValueBytes)
-	value[0] = rowFormatVersion
-	b.Put(engine.MetaSpace, rowKey(prefix, l.ID), binary.BigEndian.AppendUint64(value, uint64(l.TTLSeconds)))
+	value := append(make([]byte, 0, checkpointRowValueBytes), rowFormatVersion)
+	value = binary.BigEndian.AppendUint64(value, uint64(l.TTLSeconds))
+	if l.RemainingTTLSeconds != 0 {
+		value[0] = checkpointRowFormatVersion
+		value = binary.BigEndian.AppendUint64(value, uint64(l.RemainingTTLSeconds))
+	}
+	b.Put(engine.MetaSpace, rowKey(prefix, l.ID), value)
 }
 
 func decodeRow(id, value []byte) (Lease, error) {
 	if len(id) != 8 {
 		return Lease{}, fmt.Errorf("lease row has an ID of %d bytes instead of 8: %w", len(id), engine.ErrCorrupt)
 	}
-	if len(value) != rowValueBytes || value[0] != rowFormatVersion {
-		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d: %w", id, rowFormatVersion, engine.ErrCorrupt)
+	hasCheckpoint := len(value) == checkpointRowValueBytes && value[0] == checkpointRowFormatVersion
+	if !hasCheckpoint && (len(value) != rowValueBytes || value[0] != rowFormatVersion) {
+		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d or %d: %w", id, rowFormatVersion, checkpointRowFormatVersion, engine.ErrCorrupt)
 	}
-	return Lease{
-		ID:         ID(binary.BigEndian.Uint64(id)),
-		TTLSeconds: int64(binary.BigEndian.Uint64(value[1:])),
-	}, nil
+	l := Lease{ID: ID(binary.BigEndian.Uint64(id)), TTLSeconds: int64(binary.BigEndian.Uint64(value[1:]))}
+	if hasCheckpoint {
+		if l = l.WithCheckpoint(int64(binary.BigEndian.Uint64(value[rowValueBytes:]))); l.RemainingTTLSeconds == 0 {
+			return Lease{}, fmt.Errorf("lease row %x has a remaining TTL that is out of range: %w", id, engine.ErrCorrupt)
+		}
+	}
+	return l, nil
 }
 
 // Grant adds a lease to the registry and its row to b. A TTL below one second is raised to one second. On

@@ -368,6 +368,8 @@ func (a *applier) applyCommand(c Command) (proto.Message, error) {
 		return a.applyLeaseRevoke(c.Body)
 	case KindLeaseExpire:
 		return a.applyLeaseExpire(c.Body)
+	case KindLeaseCheckpoint:
+		return a.applyLeaseCheckpoint(c.Body)
 	case KindAlarm:
 		return a.applyAlarm(c.Body)
 	case KindMemberPublish, KindMemberUpdate, KindClusterVersion, KindDowngrade, KindRaiseFeatureLevel,

@@ -40,6 +40,17 @@ func writeInitialState(e engine.Engine, g GroupID, rev int64, clusterID uint64, 
 	return c, nil
 }
 
+// BootstrapFeatureLevel makes a new cluster start at a feature level that its restored rows require. The caller
+// must then call BootstrapEngine, which makes the level durable.
+func BootstrapFeatureLevel(e engine.Engine, g GroupID, l FeatureLevel) error {
+	b := engine.NewBatch()
+	putFeatureLevel(b, g.Prefix(), l)
+	if err := e.Apply(b); err != nil {
+		return fmt.Errorf("write the feature level: %w", err)
+	}
+	return nil
+}
+
 // RestoredKeyspace is a keyspace of a new cluster that is restored from a snapshot.
 type RestoredKeyspace struct {
 	KeyspaceInfo

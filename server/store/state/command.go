@@ -95,7 +95,10 @@ const (
 	KindPlacementSoftDelete CommandKind = 45 // see NewSoftDeletePlacementCommand
 	KindKeyspacePurge       CommandKind = 46 // see NewPurgeKeyspaceCommand
 
-	maxCommandKind = KindKeyspacePurge
+	// KindLeaseCheckpoint requires FeatureLevelLeaseCheckpoints.
+	KindLeaseCheckpoint CommandKind = 47 // see NewLeaseCheckpointCommand
+
+	maxCommandKind = KindLeaseCheckpoint
 )
 
 // Command is one request to the state machine.

@@ -124,6 +124,7 @@ func FuzzApply(f *testing.F) {
 		add(Command{Kind: c.kind, Body: body})
 	}
 	add(NewLeaseExpireCommand(1, []lease.ID{1, 1, 2}))
+	add(NewLeaseCheckpointCommand(1, []lease.Checkpoint{{ID: 1, RemainingTTLSeconds: 1}, {ID: 2, RemainingTTLSeconds: -1}}))
 	add(Command{Kind: KindClusterVersion, Body: []byte("x")})
 	add(Command{Kind: KindAuthEnable})
 	addKeyspaceCommands(f)

@@ -44,8 +44,10 @@ const (
 	// FeatureLevelLargeLeaseRevokes also writes tombstones in the background when a lease with many keys is
 	// revoked.
 	FeatureLevelLargeLeaseRevokes FeatureLevel = 9
+	// FeatureLevelLeaseCheckpoints adds KindLeaseCheckpoint and version 2 of a lease's row.
+	FeatureLevelLeaseCheckpoints FeatureLevel = 10
 	// MaxSupportedFeatureLevel is the highest feature level that this version supports.
-	MaxSupportedFeatureLevel = FeatureLevelLargeLeaseRevokes
+	MaxSupportedFeatureLevel = FeatureLevelLeaseCheckpoints
 )
 
 var (

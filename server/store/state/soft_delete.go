@@ -169,7 +169,7 @@ func (a *applier) markKeyspaceSoftDeleted(k *Keyspace, deletedAt int64) {
 	k.catalogEntry.Store(&i)
 	k.softDeleteIndex = a.entryIndex
 	if k.leases != nil {
-		k.leases.Demote() // stop the lease timers; after an undelete, each lease gets its full TTL again
+		k.leases.Demote() // stop the lease timers; after an undelete, they restart as on a new leader
 	}
 	delete(a.machine.keyspacesByID, k.id)
 	a.machine.softDeletedByID[k.id] = k

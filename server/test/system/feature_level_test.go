@@ -36,9 +36,6 @@ func TestFinishUpgrade(t *testing.T) {
 	}
 	put()
 	allSupportNewest := fmt.Sprint("all members support level ", state.MaxSupportedFeatureLevel)
-	if strings.Contains(upgradeCommand(t, newest, "status", true), allSupportNewest) {
-		t.Skip("the older version supports the newest feature level, so finishing the upgrade does not prevent a rollback")
-	}
 	if out := upgradeCommand(t, newest, "finish", false); !strings.Contains(out, members[0].Name+" runs an older version") {
 		t.Errorf("with two members of an older version: %s", out)
 	}

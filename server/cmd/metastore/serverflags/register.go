@@ -49,7 +49,7 @@ func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.EnablePprof, "enable-pprof", false, "Serve runtime profiles under /debug/pprof/ on the client URLs.")
 	fs.StringVar(&c.MetricsLevel, "metrics", c.MetricsLevel, "Level of detail of the metrics: basic, or extensive to include gRPC histograms.")
 	fs.Var(featureGatesValue{&f.featureGates}, "feature-gates", "Comma-separated list of etcd feature gates, as NAME=true|false pairs. "+
-		"CompactHashCheck, InitialCorruptCheck, SetMemberLocalAddr and StopGRPCServiceOnDefrag are off by default; the other gates have no effect.")
+		"CompactHashCheck, InitialCorruptCheck, LeaseCheckpoint, SetMemberLocalAddr and StopGRPCServiceOnDefrag are off by default; the other gates have no effect.")
 	fs.StringVar(&f.corsOrigins, "cors", "*", "Comma-separated list of origins allowed for CORS (* or empty allows all).")
 	fs.StringVar(&f.hostWhitelist, "host-whitelist", "*", "Comma-separated list of host names accepted in HTTP requests without "+
 		"TLS (* or empty allows all).")
