@@ -44,6 +44,7 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 		RequestBudgetBytes:      n.resourceBudgets.InFlightRequestBudgetBytes(),
 		ResponseBudgetBytes:     n.resourceBudgets.UnreadResponseBudgetBytes(),
 		MaxWriteResponseBytes:   n.resourceBudgets.MaxWriteResponseBytes(),
+		MaxRangeResponseBytes:   n.resourceBudgets.MaxRangeResponseBytes(),
 		MaxConcurrentStreams:    n.cfg.MaxConcurrentStreams,
 		KeepAliveMinTime:        n.cfg.KeepAliveMinTime,
 		SlowRequestThreshold:    n.cfg.SlowRequestThreshold,

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/requests"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
@@ -13,6 +15,7 @@ import (
 	"metastore.io/metastore/server/store/txn"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/peer"
 )
 
 // kvServer implements etcd's KV service.
@@ -30,12 +33,34 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 func readRangeEncoded(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
 	memory := c.rangeResponseBuffer
 	if !c.isInline() {
+		if abort := grpcserver.AbortFunc(c); abort != nil && txn.ReturnsKVsAsStored(r) && !isGatewayCall(c) {
+			return readRangeOversized(c, r, abort)
+		}
 		memory = new(state.RangeResponseBuffer)
 	}
 	if resp, c.encodedResponseKVs, err = k.RangeEncoded(r, c.reserveMemoryFunc(), memory); errors.Is(err, mvcc.ErrWouldBlock) {
 		err = c.suspend(needsGoroutine)
 	}
 	return resp, err
+}
+
+// readRangeOversized reads a range whose response may exceed the memory budget. That is safe only if the
+// response is in memory once: sorting, filtering, compression and the JSON gateway all copy it.
+func readRangeOversized(c *unaryCall, r *pb.RangeRequest, abort func()) (resp *pb.RangeResponse, err error) {
+	err = c.responseReservation.ReadOversized(c.server.opts.MaxRangeResponseBytes, abort, func(grow func(int) error) error {
+		// Look up the keyspace for each attempt, because a Raft snapshot may replace it while the RPC is queued.
+		k, err := c.server.keyspaceForRead(c, true)
+		if err == nil {
+			resp, c.encodedResponseKVs, err = k.RangeEncoded(r, grow, new(state.RangeResponseBuffer))
+		}
+		return err
+	})
+	return resp, err
+}
+
+func isGatewayCall(ctx context.Context) bool {
+	p, ok := peer.FromContext(ctx)
+	return ok && httpapi.IsGatewayPeer(p)
 }
 
 func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func(*unaryCall, *state.Keyspace, *pb.RangeRequest) (*pb.RangeResponse, error)) (resp *pb.RangeResponse, err error) {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/store/state"
@@ -176,6 +177,39 @@ func TestResponseTooLarge(t *testing.T) {
 		t.Errorf("delete: %v", err)
 	}
 	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
+}
+
+// A Range response may exceed the budget if it is in memory only once. A client that does not read such a
+// response is cut off in favor of the next one.
+func TestOversizedRange(t *testing.T) {
+	s := serve(t, Options{ResponseBudgetBytes: 12 << 20, MaxRangeResponseBytes: 16 << 20}, watch.Options{})
+	s.s.responseMemoryBudget.OversizedSendTimeout = time.Second
+	s.fill(t, "k", 20, 1<<20)
+	ctx, kv, anySize := t.Context(), pb.NewKVClient(s.conn), grpc.MaxCallRecvMsgSize(1<<30)
+	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	page := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd, Limit: 14}
+
+	stalled := must[grpc.ClientStream](t)(s.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.KV_Range_FullMethodName, anySize))
+	if err := errors.Join(stalled.SendMsg(page), stalled.CloseSend()); err != nil {
+		t.Fatal(err)
+	}
+	must[metadata.MD](t)(stalled.Header()) // The headers arrive once the response is complete.
+	if r := must[*pb.RangeResponse](t)(kv.Range(ctx, page, anySize)); len(r.Kvs) != 14 || r.Count != 20 || !r.More {
+		t.Errorf("%d of %d pairs", len(r.Kvs), r.Count)
+	}
+	if err := stalled.RecvMsg(new(pb.RangeResponse)); status.Code(err) != codes.Internal {
+		t.Errorf("the stalled client: %v", err)
+	}
+
+	tooLarge := func(name string, r *pb.RangeRequest, opts ...grpc.CallOption) {
+		if _, err := kv.Range(ctx, r, append(opts, anySize)...); !strings.Contains(fmt.Sprint(err), "trying to send message larger than max (") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	tooLarge("beyond the maximum", all)
+	tooLarge("compressed", page, grpc.UseCompressor("gzip"))
+	tooLarge("sorted", &pb.RangeRequest{Key: all.Key, RangeEnd: []byte("k014"), SortOrder: pb.RangeRequest_DESCEND})
+	must[*pb.RangeResponse](t)(kv.Range(ctx, page, anySize))
 }
 
 // slowMember blocks all proposals until the test releases them.

@@ -36,6 +36,10 @@ type Options struct {
 	// which derives from ResponseBudgetBytes, is higher, that limit applies instead. Writes may need the
 	// higher limit because, unlike reads, they cannot be retried with pagination. The default is 256 MiB.
 	MaxWriteResponseBytes int64
+	// MaxRangeResponseBytes is the size limit for the one Range response that may be in memory in addition to
+	// ResponseBudgetBytes (see budget.Reservation.ReadOversized). It has no effect if the limit that derives
+	// from ResponseBudgetBytes is higher.
+	MaxRangeResponseBytes int64
 	// KeepAliveMinTime is the minimum interval between a client's pings. Clients that ping more often are
 	// disconnected. The default is 5 s.
 	KeepAliveMinTime time.Duration

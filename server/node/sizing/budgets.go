@@ -4,6 +4,7 @@ package sizing
 
 import (
 	"cmp"
+	"math"
 
 	"github.com/dustin/go-humanize"
 
@@ -78,6 +79,7 @@ const (
 	watchSendBufferHeapDivisor   = 16
 	watchReplayBufferHeapDivisor = 16
 	maxWriteResponseHeapDivisor  = 8
+	maxRangeResponseHeapDivisor  = 2
 )
 
 // maxRequestBudgetBytes is the upper limit of the memory budgets for in-flight requests and pending
@@ -106,6 +108,13 @@ func (s *ResourceBudgets) PendingProposalBudgetBytes(groups int) int {
 // rpc.
 func (s *ResourceBudgets) MaxWriteResponseBytes() int64 {
 	return s.cfg.HeapLimitBytes / maxWriteResponseHeapDivisor
+}
+
+// MaxRangeResponseBytes returns the maximum size of the one Range response that may exceed the response budget,
+// or 0 if there is no heap limit. On a member with 1 GiB, it fits a page of 10,000 pods of 20 KiB, which is how
+// kube-apiserver fills its watch cache. Unlike the budgets, this memory is used only while the heap has it free.
+func (s *ResourceBudgets) MaxRangeResponseBytes() int64 {
+	return min(s.cfg.HeapLimitBytes/maxRangeResponseHeapDivisor, math.MaxInt32) // etcd's client accepts no larger message.
 }
 
 // WatchOptions returns the watch options, including the memory limits for buffered events, which all Raft

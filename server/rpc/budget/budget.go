@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"metastore.io/metastore/server/sys/goheap"
 	"metastore.io/metastore/server/sys/pace"
 )
 
@@ -22,6 +23,9 @@ const MaxBudgetExemptBytes = 16 << 10
 
 // defaultWaitTimeout is the default for Budget.WaitTimeout.
 const defaultWaitTimeout = 3 * time.Second
+
+// queuedWaitFactor multiplies Budget.WaitTimeout for an RPC that may be queued behind several large responses.
+const queuedWaitFactor = 10
 
 // Budget limits the total memory of the in-flight requests or responses of all clients. It is safe for
 // concurrent use.
@@ -48,10 +52,15 @@ type Budget struct {
 	// that is queued behind other large responses waits ten times as long. WaitTimeout may be changed only
 	// before the first reservation.
 	WaitTimeout time.Duration
+	// OversizedSendTimeout is how long a client may take to read an oversized response while others are queued
+	// (see ReadOversized). It may be changed only before the first reservation.
+	OversizedSendTimeout time.Duration
 
 	limitBytes int64
 	// newPacer creates the Pacer of a long read. If it is nil, reads never pause.
 	newPacer func() *pace.Pacer
+	// isHeapExhausted is goheap.IsExhausted, except in tests.
+	isHeapExhausted func() bool
 
 	mu sync.Mutex
 	// usedBytes is the total of all reservations, which equals the sum of bytesByClient.
@@ -71,13 +80,17 @@ type Budget struct {
 	// awaitedBytes is the total memory that blocked RPCs are waiting for. It never exceeds maxAwaitedBytes.
 	awaitedBytes, maxAwaitedBytes int64
 	memoryFreedCh                 chan struct{} // closed when memory is released; nil if no RPC is blocked
+	// oversizedQueue holds the oversized responses. The first is being built or sent, and does not count
+	// toward usedBytes. The others hold no memory.
+	oversizedQueue []*oversizedResponse
 }
 
 // New creates a Budget of limitBytes. maxAwaitedBytes limits the total memory that blocked RPCs may wait for;
 // further RPCs are rejected. newPacer, which may be nil, makes long reads yield to other requests.
 func New(limitBytes, maxAwaitedBytes int64, newPacer func() *pace.Pacer) *Budget {
 	return &Budget{
-		limitBytes: limitBytes, maxAwaitedBytes: maxAwaitedBytes, newPacer: newPacer, WaitTimeout: defaultWaitTimeout,
+		limitBytes: limitBytes, maxAwaitedBytes: maxAwaitedBytes, newPacer: newPacer,
+		WaitTimeout: defaultWaitTimeout, OversizedSendTimeout: defaultOversizedSendTimeout, isHeapExhausted: goheap.IsExhausted,
 		bytesByClient: map[clientKey]int64{}, bytesByKeyspace: map[uint32]int64{}, bytesWithoutPermitByKeyspace: map[uint32]int64{},
 	}
 }
@@ -120,7 +133,7 @@ func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 	wait := b.WaitTimeout
 	// Large responses are built one at a time, and this RPC may be queued behind several others.
 	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 {
-		wait *= 10
+		wait *= queuedWaitFactor
 	}
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()

@@ -37,6 +37,9 @@ type Reservation struct {
 	// from budget.largeResponsePermit, the RPC has since released or lost the permit. budget.mu guards the
 	// field.
 	largeResponsePermit *largeResponsePermit
+	// oversized is this RPC's element of budget.oversizedQueue, or nil. heldBytes is 0 while it is set. It
+	// changes only under budget.mu.
+	oversized *oversizedResponse
 }
 
 // NewReservation returns an empty reservation for the gRPC call in ctx.
@@ -68,15 +71,8 @@ func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil
 	}
-	if d.ctx.Err() != nil {
-		return context.Cause(d.ctx)
-	}
-	d.requestedBytes += int64(sizeBytes)
-	if d.requestedBytes <= MaxBudgetExemptBytes {
-		return nil
-	}
-	if limit := max(maxBytes, d.budget.MaxReservationBytes()); d.requestedBytes > limit {
-		return errResponseTooLarge(d.requestedBytes, limit)
+	if err := d.addRequestedBytes(maxBytes, sizeBytes); err != nil || d.requestedBytes <= MaxBudgetExemptBytes {
+		return err
 	}
 	d.resolveRemoteAddr()
 	d.needsRelease = true
@@ -85,6 +81,19 @@ func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 		return err
 	}
 	return d.pauseLongRead()
+}
+
+// addRequestedBytes adds to the size of the response. It fails if the RPC's context is done, or if the size
+// exceeds both maxBytes and MaxReservationBytes.
+func (d *Reservation) addRequestedBytes(maxBytes int64, sizeBytes int) error {
+	if d.ctx.Err() != nil {
+		return context.Cause(d.ctx)
+	}
+	d.requestedBytes += int64(sizeBytes)
+	if limit := max(maxBytes, d.budget.MaxReservationBytes(), MaxBudgetExemptBytes); d.requestedBytes > limit {
+		return errResponseTooLarge(d.requestedBytes, limit)
+	}
+	return nil
 }
 
 // pauseLongRead yields to other requests during a long read.
@@ -108,6 +117,11 @@ func (d *Reservation) DetachWithSize(sizeBytes int) *Reservation {
 	d.resolveRemoteAddr()
 	d.budget.mu.Lock()
 	defer d.budget.mu.Unlock()
+	if r := d.oversized; r != nil {
+		d.oversized = nil
+		d.budget.armSendTimeout(r)
+		return &Reservation{budget: d.budget, oversized: r, needsRelease: true}
+	}
 	d.budget.addUsedBytes(d.clientKey, int64(sizeBytes)-d.heldBytes)
 	d.budget.finishBuildingResponse(d)
 	d.heldBytes = 0
@@ -122,6 +136,10 @@ func (d *Reservation) Release() {
 	d.budget.mu.Lock()
 	defer d.budget.mu.Unlock()
 	d.budget.finishBuildingResponse(d)
+	if d.oversized != nil {
+		d.budget.dequeueOversized(d.oversized)
+		d.oversized = nil
+	}
 	if d.heldBytes != 0 {
 		d.budget.addUsedBytes(d.clientKey, -d.heldBytes)
 		d.heldBytes = 0

@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -15,6 +16,31 @@ const (
 	// a connection, even if the server-wide limit Options.MaxUnbudgetedResponseBytes is exceeded.
 	unbudgetedBytesAllowedPerConn = 64 << 10
 )
+
+// AbortFunc returns a function that resets the stream of the RPC in ctx and frees its unsent response. The
+// function may be called from any goroutine, even after the RPC has ended.
+//
+// AbortFunc returns nil unless the response is sent directly from the codec's buffers, that is, if the client
+// uses compression or another server implementation serves the RPC.
+func AbortFunc(ctx context.Context) func() {
+	x := streamFromContext(ctx)
+	if x == nil || x.reqHeader.compressor != nil {
+		return nil
+	}
+	return x.abort
+}
+
+func (x *stream) abort() {
+	c := x.conn
+	c.mu.Lock()
+	if !x.closed {
+		c.resetRPCStream(x, http2.ErrCodeInternal)
+		c.admitWaitingRPCs()
+		c.scheduleWrite()
+	}
+	c.mu.Unlock()
+	x.cancelHandler()
+}
 
 // trackUnreadResponse adds the unsent bytes of a finished RPC's response to the connection's total of unread
 // responses, which is limited by maxUnreadResponseBytes.

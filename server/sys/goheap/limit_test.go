@@ -1,6 +1,24 @@
 package goheap
 
-import "testing"
+import (
+	"math"
+	"runtime"
+	"runtime/debug"
+	"testing"
+)
+
+func TestIsExhausted(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	const liveBytes = 16 << 20
+	live := make([]byte, liveBytes)
+	runtime.GC()
+	for limit, want := range map[int64]bool{math.MaxInt64: false, 1 << 40: false, liveBytes: true} {
+		if debug.SetMemoryLimit(limit); IsExhausted() != want {
+			t.Errorf("with a limit of %d bytes: want %t", limit, want)
+		}
+	}
+	runtime.KeepAlive(live)
+}
 
 // The expected heap limits match those that the operator sets for containers of the same size.
 func TestLimit(t *testing.T) {
