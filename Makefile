@@ -294,6 +294,11 @@ large: packages ## load, compact, read, scan and restart a member with KEYS keys
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestLarge' -v -timeout 0 -count=1 \
 	  -large.keys=$(or $(KEYS),10000000) -overload.mib=$(or $(MIB),1024) -overload.cgroup=$(CGROUP) -member.engine=$(or $(STORAGE_ENGINE),rocksdb)
 
+.PHONY: large-kubernetes
+large-kubernetes: packages kube-assets ## start kube-apiserver on PODS pods (150,000) in a member with 1 GiB while writes continue, with paged lists and with RangeStream
+	@$(WITH_ROCKSDB) env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets go test -tags $(ROCKSDB_TAGS) ./server/test/system \
+	  -run 'TestKubeAPIServerStartsOnManyPods' -v -timeout 0 -count=1 -kube.pods=$(or $(PODS),150000)
+
 .PHONY: operator-scale
 operator-scale: build-operator test-tools ## measure the operator's memory and API requests with CLUSTERS clusters (200) of MEMBERS members (3), KEYSPACES keyspaces (2000) and their backups; OPERATORS= lists binaries to compare
 	@$(WITH_ENVTEST) GOGC=400 go test -tags $(GO_TAGS) ./operator/controller/controllertest -run 'TestSoakController$$' -v -count=1 -timeout 3h \

@@ -26,10 +26,7 @@ import (
 // isolated from each other.
 func TestKubeAPIServersInKeyspaces(t *testing.T) {
 	t.Parallel()
-	binary := filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "kube-apiserver")
-	if _, err := os.Stat(binary); err != nil || !filepath.IsAbs(binary) {
-		t.Skip("KUBEBUILDER_ASSETS is not a directory with a kube-apiserver; `make kube-assets` builds one")
-	}
+	binary := kubeAPIServerBinary(t)
 	m := startWithKeyspaces(t, member.StorageEngines()[0], keyspaceNames...)
 	servers := map[string]*kubeAPIServer{}
 	for _, name := range keyspaceNames {
@@ -63,6 +60,16 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 	}
 }
 
+// kubeAPIServerBinary returns the path of kube-apiserver, or skips the test if there is none.
+func kubeAPIServerBinary(t *testing.T) string {
+	t.Helper()
+	binary := filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "kube-apiserver")
+	if _, err := os.Stat(binary); err != nil || !filepath.IsAbs(binary) {
+		t.Skip("KUBEBUILDER_ASSETS is not a directory with a kube-apiserver; `make kube-assets` builds one")
+	}
+	return binary
+}
+
 // kubeAPIServer is a running kube-apiserver.
 type kubeAPIServer struct {
 	exited <-chan struct{}
@@ -73,7 +80,7 @@ type kubeAPIServer struct {
 // adminToken is the bearer token of a user in system:masters.
 const adminToken = "admin"
 
-func startKubeAPIServer(t *testing.T, binary, etcd string) *kubeAPIServer {
+func startKubeAPIServer(t *testing.T, binary, etcd string, flags ...string) *kubeAPIServer {
 	t.Helper()
 	dir := t.TempDir()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -91,11 +98,11 @@ func startKubeAPIServer(t *testing.T, binary, etcd string) *kubeAPIServer {
 	}
 	address := freeport.On("127.0.0.1")
 	_, port, _ := net.SplitHostPort(address)
-	ended := startWithHostsFile(t, keyspaceNames, binary,
+	ended := startWithHostsFile(t, keyspaceNames, binary, append(flags,
 		"--etcd-servers="+etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+port,
 		"--cert-dir="+dir, "--token-auth-file="+filepath.Join(dir, "tokens.csv"), "--authorization-mode=RBAC",
 		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24", "--service-account-issuer=https://kubernetes.test",
-		"--service-account-key-file="+filepath.Join(dir, "accounts.key"), "--service-account-signing-key-file="+filepath.Join(dir, "accounts.key"))
+		"--service-account-key-file="+filepath.Join(dir, "accounts.key"), "--service-account-signing-key-file="+filepath.Join(dir, "accounts.key"))...)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // The certificate is self-signed.
 	t.Cleanup(transport.CloseIdleConnections)
 	return &kubeAPIServer{exited: ended, url: "https://" + address, client: &http.Client{Transport: transport, Timeout: member.RequestTimeout}}
