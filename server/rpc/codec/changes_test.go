@@ -22,7 +22,7 @@ func TestChangesOnTheWire(t *testing.T) {
 				Rows:     bytes.Repeat([]byte{byte(i)}, n), Leases: map[int64]int64{1: 60}, Copied: true,
 			})
 		}
-		memory := budget.New(1<<30, 1<<30, func() uint64 { return 0 })
+		memory := budget.New(1<<30, 1<<30, nil)
 		room := memory.NewReservation(t.Context())
 		b, err := New().Marshal(WrapWithReservation(proto.CloneOf(want), nil, &room))
 		if err != nil {
