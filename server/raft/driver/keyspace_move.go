@@ -215,7 +215,10 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 		}
 	}
 	release := m.source.PauseCompaction()
-	defer release()
+	defer func() {
+		release()
+		signalNonBlocking(m.sourceDriver.applyQueue.wakeCh) // resume a compaction that was paused
+	}()
 	copied, err := m.copyWhileWritable(ctx)
 	if err != nil {
 		return err
