@@ -99,21 +99,14 @@ func TestDocumentedMetricsExist(t *testing.T) {
 // TestAlertConditionTypesExist checks that each value of the "condition" label in an alert is a known
 // condition type.
 func TestAlertConditionTypesExist(t *testing.T) {
-	types, err := filepath.Glob(filepath.Join(root, "api", "v1alpha1", "*_types.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var code strings.Builder
-	for _, file := range types {
-		code.WriteString(readFile(t, "api", "v1alpha1", filepath.Base(file)))
-	}
+	code := readFile(t, "api", "v1alpha1", "conditions.go")
 	value := regexp.MustCompile(`condition!?=~?"([^"]+)"`)
 	found := false
 	for where, e := range expressions(t) {
 		for _, m := range value.FindAllStringSubmatch(e, -1) {
 			for _, name := range strings.Split(m[1], "|") {
 				found = true
-				if !regexp.MustCompile(`Condition\w+\s*=\s*"` + name + `"`).MatchString(code.String()) {
+				if !regexp.MustCompile(`Condition\w+\s*=\s*"` + name + `"`).MatchString(code) {
 					t.Errorf("%s: there is no condition %s", where, name)
 				}
 			}
