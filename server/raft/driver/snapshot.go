@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +58,7 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 	started := time.Now()
 	d.cfg.Logger.Info("sending snapshot", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index)
 	err = d.transport.SendSnapshot(ctx, msg, func(w io.Writer) error {
-		return replica.WriteSnapshot(leadershipCheckingWriter{w, d, m.GetTerm()}, d.cfg.GroupID, snap.Index, snap.Term, snap)
+		return replica.WriteSnapshot(leadershipCheckingWriter{w, d, m.GetTerm()}, d.FeatureLevel(), d.cfg.GroupID, snap.Index, snap.Term, snap)
 	})
 	if err == nil {
 		d.cfg.Logger.Info("snapshot sent", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index, "took", time.Since(started).String())
@@ -143,11 +142,9 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 		d.checkpointSchedule.checkpointDeletedForSnapshot.Store(true)
 		return nil, err
 	}
-	reader := &freeSpaceCheckingReader{source: r, checkFreeSpace: d.spaceReservations.checkSpaceForSnapshot, engineBuffersInMemory: imp.Engine.InMemory()}
-	reserving := &diskSpaceReservingEngine{Engine: imp.Engine, driver: d, snapshotReader: reader}
+	reserving := &diskSpaceReservingEngine{Engine: imp.Engine, reservations: &d.spaceReservations}
 	begin, timed := time.Now(), &flushTimingEngine{Engine: reserving}
-	index, term, err := replica.ReadSnapshot(reader, d.cfg.GroupID, timed)
-	err = cmp.Or(reader.freeSpaceErr, err)
+	index, term, err := replica.ReadSnapshot(r, d.cfg.GroupID, timed)
 	md := m.GetSnapshot().GetMetadata()
 	if err == nil && (index != md.GetIndex() || term != md.GetTerm()) {
 		err = fmt.Errorf("%w: it contains index %d and term %d, but its Raft message has index %d and term %d",
@@ -163,38 +160,6 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 	d.cfg.Observer.ObserveSnapshotStored(timed.lastFlushDuration, time.Since(begin))
 	d.cfg.Logger.Info("snapshot received", "peer", fmt.Sprintf("%x", m.GetFrom()), "index", index)
 	return &receivedSnapshot{index: index, EngineImport: imp, raftDecidedCh: make(chan struct{}), reservedBytes: reserving.reservedBytes}, nil
-}
-
-// freeSpaceCheckingReader reads a snapshot and fails when the volume runs low on space. The WAL is on the same
-// volume, and a member that cannot write its WAL has to stop.
-type freeSpaceCheckingReader struct {
-	source         io.Reader
-	checkFreeSpace func(bytes int64) error
-	// engineBuffersInMemory is set if the engine writes nothing to disk until it has the whole snapshot.
-	engineBuffersInMemory bool
-	// readBytes counts all bytes read, and readBytesAtLastCheck is its value at the last free space check.
-	readBytes, readBytesAtLastCheck int64
-	// freeSpaceErr is the error of the last free space check, or nil if that check passed.
-	freeSpaceErr error
-}
-
-// spaceCheckIntervalBytes is the number of bytes read between free space checks.
-const spaceCheckIntervalBytes = 1 << 20
-
-func (r *freeSpaceCheckingReader) Read(b []byte) (int, error) {
-	if r.readBytes-r.readBytesAtLastCheck >= spaceCheckIntervalBytes {
-		need := r.readBytes - r.readBytesAtLastCheck
-		if r.engineBuffersInMemory {
-			need = r.readBytes
-		}
-		if r.freeSpaceErr = r.checkFreeSpace(need); r.freeSpaceErr != nil {
-			return 0, r.freeSpaceErr
-		}
-		r.readBytesAtLastCheck = r.readBytes
-	}
-	n, err := r.source.Read(b)
-	r.readBytes += int64(n)
-	return n, err
 }
 
 // recordRaftSnapshotDecision records whether Raft has accepted the snapshot that was last received from a peer,

@@ -13,6 +13,7 @@ import (
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
@@ -44,7 +45,7 @@ func snapshotFor(t *testing.T, d *Driver) (*raftpb.Message, io.Reader) {
 	}
 	defer func() { _ = snap.Close() }() // the snapshot is only read, so a Close error does not matter
 	var stream bytes.Buffer
-	if err := replica.WriteSnapshot(&stream, 1, snap.Index, snap.Term, snap); err != nil {
+	if err := replica.WriteSnapshot(&stream, state.MaxSupportedFeatureLevel, 1, snap.Index, snap.Term, snap); err != nil {
 		t.Fatal(err)
 	}
 	leader, self, term := uint64(2), d.cfg.ID, snap.Term+1

@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"testing"
@@ -10,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
@@ -42,20 +42,38 @@ func TestDeposedLeaderAbortsSnapshot(t *testing.T) {
 // the end.
 func TestSnapshotFailsWithoutSpace(t *testing.T) {
 	full := errors.New("full")
-	for _, late := range []bool{false, true} {
+	for _, inMemory := range []bool{false, true} {
 		free := int64(10 * spaceCheckIntervalBytes)
-		r := &freeSpaceCheckingReader{source: bytes.NewReader(make([]byte, 20*spaceCheckIntervalBytes)), engineBuffersInMemory: late, checkFreeSpace: func(n int64) error {
+		reservations := &diskSpaceReservations{checkFreeSpace: func(n int64) error {
 			if n > free {
 				return full
 			}
-			if !late {
+			if !inMemory {
 				free -= n // these bytes are on disk now
 			}
 			return nil
 		}}
-		n, err := io.Copy(io.Discard, r)
-		if !errors.Is(err, full) || n < 10*spaceCheckIntervalBytes || n > 12*spaceCheckIntervalBytes {
-			t.Errorf("late %v: %d bytes were taken: %v", late, n, err)
+		e := diskSpaceReservingEngine{Engine: discardingEngine{inMemory: inMemory}, reservations: reservations}
+		err := e.BulkLoad(engine.RevisionsSpace, func(put func(key, value []byte) error) (err error) {
+			for value := make([]byte, 1000); err == nil && e.loadedBytes < 20*spaceCheckIntervalBytes; {
+				err = put(nil, value)
+			}
+			return err
+		})
+		if n := e.loadedBytes; !errors.Is(err, full) || n < 10*spaceCheckIntervalBytes || n > 12*spaceCheckIntervalBytes {
+			t.Errorf("in memory %v: %d bytes were loaded: %v", inMemory, n, err)
 		}
 	}
+}
+
+// discardingEngine discards the rows of a bulk load.
+type discardingEngine struct {
+	engine.Engine
+	inMemory bool
+}
+
+func (e discardingEngine) InMemory() bool { return e.inMemory }
+
+func (discardingEngine) BulkLoad(_ engine.Space, parts ...engine.LoadPartition) error {
+	return parts[0](func(_, _ []byte) error { return nil })
 }

@@ -76,22 +76,61 @@ func (w *diskSpaceReservations) releaseForFlush() {
 	w.reservedFlushBytes = 0
 }
 
-// diskSpaceReservingEngine wraps the engine that an incoming snapshot is written to, and reserves space before flushing
-// it.
+// diskSpaceReservingEngine wraps the engine that an incoming snapshot is written to, and fails when the volume
+// runs low on space. The WAL is on the same volume, and a member that cannot write its WAL has to stop.
 type diskSpaceReservingEngine struct {
 	engine.Engine
-	driver         *Driver
-	snapshotReader *freeSpaceCheckingReader
+	reservations *diskSpaceReservations
+	// loadedBytes is the size of all rows so far, and uncheckedBytes of those since the last free space check.
+	loadedBytes, uncheckedBytes int64
 	// reservedBytes is the disk space that Flush has reserved, which the caller must release with
 	// releaseSnapshotSpace.
 	reservedBytes int64
 }
 
+const (
+	// spaceCheckIntervalBytes is the number of bytes loaded between free space checks.
+	spaceCheckIntervalBytes = 1 << 20
+	// rowOverheadBytes is about what the memory engine writes per row, in addition to its key and value.
+	rowOverheadBytes = 4
+)
+
+// BulkLoad implements engine.Engine. It loads the partitions sequentially.
+func (e *diskSpaceReservingEngine) BulkLoad(s engine.Space, parts ...engine.LoadPartition) error {
+	return e.Engine.BulkLoad(s, func(put func(key, value []byte) error) error {
+		for _, rows := range parts {
+			err := rows(func(key, value []byte) error {
+				if err := e.checkSpaceForRow(int64(len(key) + len(value) + rowOverheadBytes)); err != nil {
+					return err
+				}
+				return put(key, value)
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (e *diskSpaceReservingEngine) checkSpaceForRow(sizeBytes int64) error {
+	e.loadedBytes += sizeBytes
+	if e.uncheckedBytes += sizeBytes; e.uncheckedBytes < spaceCheckIntervalBytes {
+		return nil
+	}
+	need := e.uncheckedBytes
+	if e.InMemory() {
+		need = e.loadedBytes // nothing is written to disk until the snapshot is complete
+	}
+	e.uncheckedBytes = 0
+	return e.reservations.checkSpaceForSnapshot(need)
+}
+
 // Flush implements engine.Engine.
 func (e *diskSpaceReservingEngine) Flush() error {
 	if e.InMemory() {
-		e.reservedBytes = e.snapshotReader.readBytes
-		if err := e.driver.spaceReservations.reserveForSnapshot(e.reservedBytes); err != nil {
+		e.reservedBytes = e.loadedBytes
+		if err := e.reservations.reserveForSnapshot(e.reservedBytes); err != nil {
 			return err
 		}
 	}

@@ -91,7 +91,7 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 		flushing = countFlush
 		flush("while the snapshot is stored", 0)
 	}
-	arriving := diskSpaceReservingEngine{Engine: imp.Engine, driver: d, snapshotReader: &freeSpaceCheckingReader{readBytes: snapshotBytes}}
+	arriving := diskSpaceReservingEngine{Engine: imp.Engine, reservations: &d.spaceReservations, loadedBytes: snapshotBytes}
 	if err := arriving.Flush(); err != nil {
 		t.Fatal(err)
 	}

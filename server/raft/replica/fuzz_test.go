@@ -62,7 +62,7 @@ func sampleSnapshot(t testing.TB) (b []byte, rows []string) {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	if err := WriteSnapshot(&out, fuzzGroup, 77, 5, e); err != nil {
+	if err := WriteSnapshot(&out, state.MaxSupportedFeatureLevel, fuzzGroup, 77, 5, e); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes(), rowsOf(t, e)
@@ -99,7 +99,7 @@ func FuzzSnapshotDamage(f *testing.F) {
 
 // singleBlockSnapshot returns a snapshot with one block and valid checksums.
 func singleBlockSnapshot(payload []byte, rows uint64) []byte {
-	h := append([]byte(snapshotMagic), snapshotVersion)
+	h := append([]byte(snapshotMagic), snapshotVersionUncompressed)
 	h = binary.BigEndian.AppendUint32(h, uint32(fuzzGroup))
 	h = binary.BigEndian.AppendUint64(h, 9)
 	h = binary.BigEndian.AppendUint64(h, 4)
@@ -147,7 +147,7 @@ func FuzzSnapshotBlock(f *testing.F) {
 			t.Fatalf("index %d, term %d, %d rows of %d", index, term, len(got), rows)
 		}
 		var out bytes.Buffer
-		if err := WriteSnapshot(&out, fuzzGroup, index, term, e); err != nil {
+		if err := WriteSnapshot(&out, state.MaxSupportedFeatureLevel, fuzzGroup, index, term, e); err != nil {
 			t.Fatal(err)
 		}
 		again := fuzzEngine(t)

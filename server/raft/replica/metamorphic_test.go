@@ -311,7 +311,7 @@ func (s *side) install(from *side) {
 	snap, err := from.machine.Snapshot()
 	s.run.must(err)
 	var stream bytes.Buffer
-	s.run.must(errors.Join(WriteSnapshot(&stream, metamorphicGroup(s.run.seed), snap.Index, snap.Term, snap), snap.Close()))
+	s.run.must(errors.Join(WriteSnapshot(&stream, state.MaxSupportedFeatureLevel, metamorphicGroup(s.run.seed), snap.Index, snap.Term, snap), snap.Close()))
 	imported, err := s.engines.BeginImport()
 	s.run.must(err)
 	index, _, err := ReadSnapshot(&stream, metamorphicGroup(s.run.seed), imported.Engine)

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"testing"
 
 	"metastore.io/metastore/server/store/engine"
@@ -55,18 +57,43 @@ func dump(t *testing.T, e engine.Engine) string {
 	return out.String()
 }
 
+// A snapshot is compressed only at a feature level at which all members can read it.
 func TestSnapshotRoundTrip(t *testing.T) {
-	from, into, want := openEngine(t), openEngine(t), openEngine(t)
-	fill(t, from, 5000)
-	var stream bytes.Buffer
-	if err := WriteSnapshot(&stream, testGroup, 42, 3, from); err != nil {
+	const rows = 5000
+	from := openEngine(t)
+	fill(t, from, rows)
+	var older, newer bytes.Buffer
+	err := errors.Join(WriteSnapshot(&older, state.FeatureLevelCompressedSnapshots-1, testGroup, 42, 3, from),
+		WriteSnapshot(&newer, state.FeatureLevelCompressedSnapshots, testGroup, 42, 3, from))
+	if err != nil {
 		t.Fatal(err)
 	}
-	index, term, err := ReadSnapshot(&stream, testGroup, into)
+	if version := older.Bytes()[len(snapshotMagic)]; version != 1 || newer.Len() > older.Len()/4 {
+		t.Errorf("the older level gives format %d and %d bytes, the newer one %d bytes", version, older.Len(), newer.Len())
+	}
+	checkSnapshot(t, &older, rows)
+	checkSnapshot(t, &newer, rows)
+}
+
+func TestSnapshotFormats(t *testing.T) {
+	for _, name := range []string{"testdata/snapshot-v1", "testdata/snapshot-v2"} {
+		stream, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkSnapshot(t, bytes.NewReader(stream), 40)
+	}
+}
+
+// checkSnapshot checks that a snapshot has index 42, term 3 and the group's rows from fill.
+func checkSnapshot(t *testing.T, stream io.Reader, rows int) {
+	t.Helper()
+	into, want := openEngine(t), openEngine(t)
+	index, term, err := ReadSnapshot(stream, testGroup, into)
 	if err != nil || index != 42 || term != 3 {
 		t.Fatalf("index %d, term %d, %v", index, term, err)
 	}
-	fill(t, want, 5000)
+	fill(t, want, rows)
 	b := engine.NewBatch()
 	b.Delete(engine.MetaSpace, engine.KeyPrefix(8).NewKey([]byte("other group")))
 	if err := want.Apply(b); err != nil {
@@ -82,7 +109,7 @@ func TestSnapshotDamage(t *testing.T) {
 	from := openEngine(t)
 	fill(t, from, 40)
 	var stream bytes.Buffer
-	if err := WriteSnapshot(&stream, testGroup, 42, 3, from); err != nil {
+	if err := WriteSnapshot(&stream, state.MaxSupportedFeatureLevel, testGroup, 42, 3, from); err != nil {
 		t.Fatal(err)
 	}
 	whole := stream.Bytes()

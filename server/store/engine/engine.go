@@ -102,7 +102,7 @@ type Engine interface {
 	// returns the key to resume from, or nil at the end. Deleted rows count toward maxRows if the engine has
 	// to skip over them. The slices are valid only during the call to fn.
 	ScanBounded(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error)
-	// BulkLoad loads the rows of a space into an empty engine. All keys of a partition must be greater than
+	// BulkLoad loads the rows of a space that has never held any. All keys of a partition must be greater than
 	// all keys of the previous one, and keys out of order are an error. The rows are visible when BulkLoad
 	// returns, and become durable like a batch. After an error, the engine may hold some of the rows and must
 	// not be used.

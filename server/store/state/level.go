@@ -46,6 +46,8 @@ const (
 	FeatureLevelLargeLeaseRevokes FeatureLevel = 9
 	// FeatureLevelLeaseCheckpoints adds KindLeaseCheckpoint and version 2 of a lease's row.
 	FeatureLevelLeaseCheckpoints FeatureLevel = 10
+	// FeatureLevelCompressedSnapshots adds version 2 of the Raft snapshot stream.
+	FeatureLevelCompressedSnapshots = FeatureLevelLeaseCheckpoints
 	// MaxSupportedFeatureLevel is the highest feature level that this version supports.
 	MaxSupportedFeatureLevel = FeatureLevelLeaseCheckpoints
 )
