@@ -76,7 +76,7 @@ func New(b Backend, o Options) (*Server, error) {
 		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes), changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
 	}
 	s.requestMemoryBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))), s.opts.RequestBudgetBytes, nil)
-	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, pace.New)
+	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, pace.NewForResourceHolder)
 	s.leaderLossMonitor, s.readBatcher.server = leaderLossMonitor{backend: b, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
 	s.storeMetrics, s.Endpoints = &storeMetricsCollector{server: s}, s.newHTTPEndpoints(s.opts.MetricsRegistry)
 	if err := s.opts.MetricsRegistry.Register(s.storeMetrics); err != nil {

@@ -58,7 +58,7 @@ func TestOversizedResponsesAreSequential(t *testing.T) {
 						return
 					}
 					defer r.Release()
-					if size > smallBudgetBytes/8 {
+					if int64(size) > b.MaxReservationBytes() {
 						if sending.Add(1) > 1 {
 							t.Error("two oversized responses are in memory")
 						}
@@ -82,8 +82,54 @@ func TestOversizedResponsesAreSequential(t *testing.T) {
 	})
 }
 
+// Clients that read at 10 MiB/s and retry do not abort each other's lists.
+func TestSlowReadersFinish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(smallBudgetBytes, smallBudgetBytes, nil)
+		var running sync.WaitGroup
+		for server := range 3 {
+			running.Go(func() {
+				r, err := readPage(t.Context(), b, 0, fmt.Sprint(server), 200<<20)
+				for errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+					r, err = readPage(t.Context(), b, 0, fmt.Sprint(server), 200<<20)
+				}
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer r.Release()
+				time.Sleep(20 * time.Second)
+				b.mu.Lock()
+				defer b.mu.Unlock()
+				if r.oversized == nil {
+					t.Error("the response was aborted")
+				}
+			})
+		}
+		running.Wait()
+	})
+}
+
+// An unread response that fits into the budget does not delay an oversized one.
+func TestResponseMovesBackIntoBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(smallBudgetBytes, smallBudgetBytes, nil)
+		unread, err := readPage(t.Context(), b, 0, "stalled", 20<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer unread.Release()
+		began := time.Now()
+		r, err := readPage(t.Context(), b, 0, "other", 100<<20)
+		if took := time.Since(began); err != nil || took > time.Second || b.UsedBytes() != 20<<20 {
+			t.Fatalf("the list took %s, with %d bytes in the budget: %v", took, b.UsedBytes(), err)
+		}
+		r.Release()
+	})
+}
+
 // A tenant that never reads its oversized responses does not delay ordinary responses, and delays the oversized
-// response of another keyspace by one send timeout, however many it has queued.
+// response of another keyspace by the time allowed for one of them, however many it has queued.
 func TestUnreadOversizedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(smallBudgetBytes, smallBudgetBytes, nil)
@@ -106,7 +152,7 @@ func TestUnreadOversizedResponses(t *testing.T) {
 		for _, tc := range []struct {
 			size int
 			want time.Duration
-		}{{15 << 20, 15 * time.Millisecond}, {100 << 20, defaultOversizedSendTimeout}} {
+		}{{15 << 20, 15 * time.Millisecond}, {100 << 20, 2 * defaultOversizedSendTimeout}} {
 			began := time.Now()
 			r, err := readPage(t.Context(), b, 2, "other", tc.size)
 			if took := time.Since(began); err != nil || took > tc.want {

@@ -2,6 +2,7 @@ package budget
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
@@ -119,8 +120,12 @@ func (d *Reservation) DetachWithSize(sizeBytes int) *Reservation {
 	defer d.budget.mu.Unlock()
 	if r := d.oversized; r != nil {
 		d.oversized = nil
-		d.budget.armSendTimeout(r)
-		return &Reservation{budget: d.budget, oversized: r, needsRelease: true}
+		if !d.budget.fitsClientLimits(d.clientKey, int64(sizeBytes)) || int64(sizeBytes) > d.budget.MaxReservationBytes() {
+			timeouts := (sizeBytes + bytesPerSendTimeout - 1) / bytesPerSendTimeout
+			d.budget.armSendTimeout(r, time.Duration(timeouts)*d.budget.OversizedSendTimeout)
+			return &Reservation{budget: d.budget, oversized: r, needsRelease: true}
+		}
+		d.budget.dequeueOversized(r)
 	}
 	d.budget.addUsedBytes(d.clientKey, int64(sizeBytes)-d.heldBytes)
 	d.budget.finishBuildingResponse(d)

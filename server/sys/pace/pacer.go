@@ -49,14 +49,18 @@ func YieldCPUsWhen(cpus int, isContended func() bool) (stop func()) {
 	return func() { processCPUQueue.Store(nil) }
 }
 
-// wait returns when the contention has ended, the task has held a slot for maxPause, or ctx is done.
-func (q *cpuQueue) wait(ctx context.Context, maxPause time.Duration) {
+// waitInTurn returns when the contention has ended, the task has held a slot for maxPause, or ctx is done.
+func (q *cpuQueue) waitInTurn(ctx context.Context, maxPause time.Duration) {
 	select {
 	case q.slots <- struct{}{}:
-		defer func() { <-q.slots }()
+		q.wait(ctx, maxPause)
+		<-q.slots
 	case <-ctx.Done():
-		return
 	}
+}
+
+// wait returns when the contention has ended, maxPause has elapsed, or ctx is done.
+func (q *cpuQueue) wait(ctx context.Context, maxPause time.Duration) {
 	// Sleep before the first check. Otherwise all queued tasks would resume at once, before any of them had
 	// caused contention again.
 	for deadline := time.Now().Add(maxPause); ; {
@@ -76,10 +80,17 @@ type Pacer struct {
 	// has if only the task has been active since workStartedAt.
 	activityCounter  func() uint64
 	expectedActivity uint64
+	// skipsQueue is set by NewForResourceHolder.
+	skipsQueue bool
 }
 
 // New returns a Pacer whose first step starts now.
 func New() *Pacer { return &Pacer{workStartedAt: time.Now()} }
+
+// NewForResourceHolder returns a Pacer for a task that holds a resource for which requests wait. The task does
+// not queue behind other tasks, which would delay those requests too. The resource must limit the number of such
+// tasks.
+func NewForResourceHolder() *Pacer { return &Pacer{workStartedAt: time.Now(), skipsQueue: true} }
 
 // NewForProposals returns a Pacer for a task that proposes one Raft entry in each step. Requests queue behind
 // those entries however many CPUs are idle, so the task also pauses while activityCounter grows by more than
@@ -101,10 +112,14 @@ func (p *Pacer) Pause(ctx context.Context) error {
 		return ctx.Err()
 	}
 	pause := pauseToWorkRatio * min(work, maxStepDuration)
-	if p.hasCompetingRequests() {
+	switch q := processCPUQueue.Load(); {
+	case p.hasCompetingRequests():
 		time.Sleep(pause)
-	} else if q := processCPUQueue.Load(); q != nil && q.isContended() {
+	case q == nil || !q.isContended():
+	case p.skipsQueue:
 		q.wait(ctx, pause)
+	default:
+		q.waitInTurn(ctx, pause)
 	}
 	p.workStartedAt = time.Now()
 	return ctx.Err()

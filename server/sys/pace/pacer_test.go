@@ -66,6 +66,15 @@ func TestTasksShareTheGuaranteedTime(t *testing.T) {
 	})
 }
 
+func TestResourceHolderSkipsQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer YieldCPUsWhen(0, always)() // with no CPUs, the queue never advances
+		if got := work(t, NewForResourceHolder(), 100, 2*ms); got != time.Second {
+			t.Errorf("200ms of work took %v, want 1s", got)
+		}
+	})
+}
+
 func TestProposalsYieldToRequests(t *testing.T) {
 	// The counter grows by 0 or 1 for the task's own entry, depending on the Raft group that applies it.
 	for growth, want := range []time.Duration{200 * ms, 200 * ms, time.Second} {
