@@ -127,7 +127,8 @@ struct Load {
 
   Status Add(const Slice& key, const Slice& value) {
     if (!writer) {
-      files.push_back(db->GetName() + "/load-" + std::to_string(part) + "-" + std::to_string(files.size()));
+      files.push_back(db->GetName() + "/load-" + std::to_string(cf->GetID()) + "-" + std::to_string(part) + "-" +
+                      std::to_string(files.size()));
       writer.reset(new rocksdb::SstFileWriter(rocksdb::EnvOptions(options), options, cf, /*invalidate_page_cache=*/false));
       Status s = writer->Open(files.back());
       if (!s.ok()) return s;
