@@ -52,8 +52,8 @@ type Budget struct {
 	// that is queued behind other large responses waits ten times as long. WaitTimeout may be changed only
 	// before the first reservation.
 	WaitTimeout time.Duration
-	// OversizedSendTimeout is how long a client may take per 50 MiB of an oversized response while others are
-	// queued (see ReadOversized). It may be changed only before the first reservation.
+	// OversizedSendTimeout is how long a client may take to read an oversized response while others are queued
+	// (see ReadOversized). It may be changed only before the first reservation.
 	OversizedSendTimeout time.Duration
 
 	limitBytes int64

@@ -17,12 +17,9 @@ import (
 // An RPC that has to queue discards what it has read, and reads it again when it is admitted. If it kept that
 // memory instead, two or three queued RPCs would exhaust the budget.
 
-// defaultOversizedSendTimeout is the default for Budget.OversizedSendTimeout.
-const defaultOversizedSendTimeout = 10 * time.Second
-
-// bytesPerSendTimeout is how much of a response a client must read per Budget.OversizedSendTimeout. With one
-// timeout for all sizes, two clients on a slow network would abort each other's lists forever.
-const bytesPerSendTimeout = 50 << 20
+// defaultOversizedSendTimeout is the default for Budget.OversizedSendTimeout. It is long, so that clients on a
+// slow network do not abort each other's lists, but shorter than the time that the next RPC waits in the queue.
+const defaultOversizedSendTimeout = 25 * time.Second
 
 // errQueued aborts a read whose response is oversized and has not been admitted yet.
 var errQueued = errors.New("budget: queued behind another oversized response")
@@ -95,15 +92,15 @@ func (d *Reservation) enqueueOversized(abort func()) (admitted bool) {
 	return len(b.oversizedQueue) == 1
 }
 
-// armSendTimeout aborts the admitted response r if it is still unsent after the timeout and others are
-// queued. Without others, it checks again every OversizedSendTimeout. The transport's own timeout is not enough,
-// because a client can avoid it by reading a few bytes at a time. The caller holds mu.
-func (b *Budget) armSendTimeout(r *oversizedResponse, timeout time.Duration) {
-	r.sendTimer = time.AfterFunc(timeout, func() {
+// armSendTimeout aborts the admitted response r at the first multiple of OversizedSendTimeout at which others
+// are queued. The transport's own timeout is not enough, because a client can avoid it by reading a few bytes
+// at a time. The caller holds mu.
+func (b *Budget) armSendTimeout(r *oversizedResponse) {
+	r.sendTimer = time.AfterFunc(b.OversizedSendTimeout, func() {
 		b.mu.Lock()
 		unsent, othersQueued := slices.Contains(b.oversizedQueue, r), len(b.oversizedQueue) > 1
 		if unsent && !othersQueued {
-			b.armSendTimeout(r, b.OversizedSendTimeout)
+			b.armSendTimeout(r)
 		}
 		b.mu.Unlock()
 		if unsent && othersQueued {

@@ -129,7 +129,7 @@ func TestResponseMovesBackIntoBudget(t *testing.T) {
 }
 
 // A tenant that never reads its oversized responses does not delay ordinary responses, and delays the oversized
-// response of another keyspace by the time allowed for one of them, however many it has queued.
+// response of another keyspace by one send timeout, however many it has queued.
 func TestUnreadOversizedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(smallBudgetBytes, smallBudgetBytes, nil)
@@ -152,7 +152,7 @@ func TestUnreadOversizedResponses(t *testing.T) {
 		for _, tc := range []struct {
 			size int
 			want time.Duration
-		}{{15 << 20, 15 * time.Millisecond}, {100 << 20, 2 * defaultOversizedSendTimeout}} {
+		}{{15 << 20, 15 * time.Millisecond}, {100 << 20, defaultOversizedSendTimeout}} {
 			began := time.Now()
 			r, err := readPage(t.Context(), b, 2, "other", tc.size)
 			if took := time.Since(began); err != nil || took > tc.want {

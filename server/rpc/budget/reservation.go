@@ -2,7 +2,6 @@ package budget
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
@@ -121,8 +120,7 @@ func (d *Reservation) DetachWithSize(sizeBytes int) *Reservation {
 	if r := d.oversized; r != nil {
 		d.oversized = nil
 		if !d.budget.fitsClientLimits(d.clientKey, int64(sizeBytes)) || int64(sizeBytes) > d.budget.MaxReservationBytes() {
-			timeouts := (sizeBytes + bytesPerSendTimeout - 1) / bytesPerSendTimeout
-			d.budget.armSendTimeout(r, time.Duration(timeouts)*d.budget.OversizedSendTimeout)
+			d.budget.armSendTimeout(r)
 			return &Reservation{budget: d.budget, oversized: r, needsRelease: true}
 		}
 		d.budget.dequeueOversized(r)
