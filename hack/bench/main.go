@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -33,6 +34,8 @@ type settings struct {
 	Pin       bool     `json:"pin"`
 	Pods      int      `json:"pods"`
 	TLS       bool     `json:"tls"`
+	MemoryMiB int64    `json:"memoryMiB,omitempty"`
+	cgroup    string
 	diskDir   string
 	outDir    string
 }
@@ -61,7 +64,7 @@ func main() {
 
 func parse(args []string) (s settings, err error) {
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
-	fs.StringVar(&s.Etcd, "etcd", "", "path to the etcd binary")
+	fs.StringVar(&s.Etcd, "etcd", "", "path to the etcd binary; if empty, MetaStore runs alone")
 	fs.StringVar(&s.MetaStore, "metastore", "bin/metastore", "path to the MetaStore binary, which is also the load generator")
 	fs.StringVar(&s.Bare, "bare", "", "path to the hack/bench/bare binary, a baseline for the put workloads")
 	engines := fs.String("engine", "rocksdb,memory", "comma-separated MetaStore storage engines")
@@ -74,6 +77,8 @@ func parse(args []string) (s settings, err error) {
 	fs.BoolVar(&s.Pin, "pin", false, "pin the servers to core 0 and the load generator to core 1")
 	fs.IntVar(&s.Pods, "pods", 50_000, "number of pods in the "+podsWorkload+" workload")
 	fs.BoolVar(&s.TLS, "tls", false, "use mTLS for clients and peers in the "+podsWorkload+" workload")
+	fs.Int64Var(&s.MemoryMiB, "memory-mib", 0, "memory limit of each server process, in MiB; requires -cgroup")
+	fs.StringVar(&s.cgroup, "cgroup", "", "cgroup directory (v1 or v2) in which to create the cgroups for -memory-mib")
 	fs.StringVar(&s.diskDir, "disk-folder", "dist/bench", "parent of the data directories with -disk="+diskReal)
 	fs.StringVar(&s.outDir, "out", "dist/bench", "directory for the results")
 	if err := fs.Parse(args); err != nil {
@@ -120,10 +125,12 @@ func (s *settings) validate() error {
 		return invalid("pods", s.Pods, fmt.Sprint(minPods, " or more"))
 	case s.TLS && !slices.Equal(s.Workloads, []string{podsWorkload}):
 		return invalid("tls", s.TLS, "false unless -workload="+podsWorkload)
+	case s.MemoryMiB < 0 || (s.MemoryMiB > 0) != (s.cgroup != ""):
+		return invalid("memory-mib", s.MemoryMiB, "1 or more with -cgroup, and 0 without it")
 	case s.Client != "lean" && s.Client != "grpc":
 		return invalid("client", s.Client, "lean or grpc")
 	}
-	for _, binary := range []string{s.Etcd, s.MetaStore} {
+	for _, binary := range []string{cmp.Or(s.Etcd, s.MetaStore), s.MetaStore} {
 		if _, err := exec.LookPath(binary); err != nil {
 			return fmt.Errorf("%w; run `make bench` to build the binaries", err)
 		}
@@ -133,13 +140,16 @@ func (s *settings) validate() error {
 
 // servers returns the servers to compare, etcd first.
 func (s *settings) servers(workload string) []server {
-	list := []server{{name: "etcd", binary: s.Etcd}}
+	var list []server
+	if s.Etcd != "" {
+		list = append(list, server{name: "etcd", binary: s.Etcd})
+	}
 	for _, e := range s.Engines {
 		flags := []string{"--storage-engine=" + e}
 		if strings.HasPrefix(workload, "keyspaces-") {
 			flags = append(flags, "--keyspace-domain="+keyspaceDomain)
 		}
-		list = append(list, server{name: "metastore " + e, binary: s.MetaStore, flags: flags, hasKeyspaces: true})
+		list = append(list, server{name: "metastore " + e, binary: s.MetaStore, flags: flags, hasKeyspaces: true, engine: e})
 	}
 	if workload == podsWorkload {
 		// The quota leaves space for the history and for etcd's fragmentation. It overrides commonFlags.

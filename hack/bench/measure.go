@@ -59,8 +59,10 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 			return nil, err
 		}
 	}
-	members, err := srv.start(ctx, c.Members, dir, s.Pin)
-	defer func() { stop(members) }() // runs before the directory is removed
+	srv.cgroupParent, srv.memoryBytes = s.cgroup, s.MemoryMiB<<20
+	running := &cluster{settings: s, server: srv, dir: dir}
+	running.members, err = srv.start(ctx, c.Members, dir, s.Pin)
+	defer func() { stop(running.members) }() // runs before the directory is removed
 	if err != nil {
 		return nil, err
 	}
@@ -69,9 +71,9 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 		return nil, err
 	}
 	if c.Workload == podsWorkload {
-		r, err = measurePods(ctx, members, s.Pods)
+		r, err = measurePods(ctx, running)
 	} else {
-		r, err = s.load(ctx, members, workloadArgs(c.Workload), dir)
+		r, err = s.load(ctx, running.members, workloadArgs(c.Workload), dir)
 	}
 	if err != nil {
 		return nil, err
@@ -82,13 +84,13 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 	}
 	r.WrittenBytes = after - before
 	if measureExtra := extraMeasurement(c.Workload); measureExtra != nil {
-		figures, err := measureExtra(ctx, &cluster{settings: s, server: srv, members: members, dir: dir})
+		figures, err := measureExtra(ctx, running)
 		if err != nil {
 			return nil, fmt.Errorf("measure after the load phase: %w", err)
 		}
 		r.Figures = append(r.Figures, figures...)
 	}
-	for _, m := range members {
+	for _, m := range running.members {
 		r.DataBytes += float64(diskUsageBytes(m.dir))
 	}
 	return r, nil

@@ -28,8 +28,12 @@ const (
 // podsRun is one run of podsWorkload.
 type podsRun struct {
 	*apiServer
-	members []*member
-	report  report
+	*cluster
+	report report
+	// These fields pass the details of a phase to the function that records it, or to a later phase.
+	learnerID           uint64
+	loopbackBytesBefore float64
+	lastCommand         *os.ProcessState
 }
 
 // phaseCost is the cost of a phase. cpuSeconds is the members' total, and includes the background work after
@@ -38,22 +42,36 @@ type podsRun struct {
 type phaseCost struct{ cpuSeconds, wallSeconds, settledSeconds, clientCPUSeconds float64 }
 
 // measurePods runs all phases of podsWorkload. The report's totals are those of the second round of churn.
-func measurePods(ctx context.Context, members []*member, pods int) (*report, error) {
-	p := &podsRun{apiServer: newAPIServer(pods), members: members}
+func measurePods(ctx context.Context, c *cluster) (*report, error) {
+	p := &podsRun{apiServer: newAPIServer(c.Pods), cluster: c}
 	defer p.close()
-	if err := p.connect(members); err != nil {
+	if err := p.connect(p.members); err != nil {
 		return nil, err
 	}
 	corpus() // generated before the first measurement
+	for _, phase := range p.phases() {
+		if err := p.runPhase(ctx, phase); err != nil {
+			return nil, fmt.Errorf("%s: %w", phase.name, err)
+		}
+	}
+	return &p.report, nil
+}
+
+type phase struct {
+	name   string
+	do     func(context.Context) error
+	record func(name string, c phaseCost) error // nil for a phase that only prepares the next one
+}
+
+func (p *podsRun) phases() []phase {
 	// Like kube-apiserver, the run compacts to the revision at which the previous round of churn ended.
 	var previous int64
 	churn := func(ctx context.Context) error { previous = p.revision; return p.churn(ctx) }
 	compact := func(ctx context.Context) error { return p.compact(ctx, previous, true) }
-	for _, phase := range []struct {
-		name   string
-		do     func(context.Context) error
-		record func(name string, c phaseCost) // nil for a phase that only prepares the next one
-	}{
+	verify := func(ctx context.Context) error {
+		return errors.Join(p.page(ctx, p.Pods-minPods, minPods, 0), p.updatePeakRSS())
+	}
+	phases := []phase{
 		{"fill", p.fill, p.recordWrites},
 		{"node leases", p.renewAll, p.recordWrites},
 		{"first round of churn", churn, nil},
@@ -71,30 +89,36 @@ func measurePods(ctx context.Context, members []*member, pods int) (*report, err
 			return errors.Join(p.compact(ctx, previous, false), p.kill(ctx))
 		}, nil},
 		{"restart after kill -9 during a compaction", p.restart, p.recordSettled},
-		{"verify after the restarts", func(ctx context.Context) error {
-			return errors.Join(p.page(ctx, pods-minPods, minPods, 0), p.updatePeakRSS())
-		}, nil},
-	} {
-		cost, err := p.measure(ctx, phase.do)
-		refused := phase.name == largePagePhase && status.Code(err) == codes.ResourceExhausted
-		if err != nil && !refused {
-			return nil, fmt.Errorf("%s: %w", phase.name, err)
-		}
-		if phase.record == nil {
-			continue
-		}
-		first := len(p.report.Figures)
-		phase.record(phase.name, cost)
-		// A large run takes hours, so its results are also printed as they arrive.
-		for _, f := range p.report.Figures[first:] {
-			text := fmt.Sprintf("%.4g %s", f.Value, f.Unit)
-			if refused {
-				p.report.Refused, text = append(p.report.Refused, f.Name), "refused: "+err.Error()
-			}
-			fmt.Fprintf(os.Stderr, "  %s: %s\n", f.Name, text)
-		}
+		{"verify after the restarts", verify, nil},
+		{"add a member", p.addMember, p.recordAddedMember},
+		{"remove the member", p.removeMember, nil},
 	}
-	return &p.report, nil
+	if p.server.engine == "" {
+		return phases
+	}
+	return append(phases, phase{"backup", p.backUp, p.recordBackupCommand}, phase{"destroy the cluster", p.destroy, nil},
+		phase{"restore and start", p.restore, p.recordBackupCommand}, phase{"verify after the restore", verify, nil})
+}
+
+func (p *podsRun) runPhase(ctx context.Context, phase phase) error {
+	cost, refusal := p.measure(ctx, phase.do)
+	if refusal != nil && (phase.name != largePagePhase || status.Code(refusal) != codes.ResourceExhausted) {
+		return refusal
+	}
+	if phase.record == nil {
+		return nil
+	}
+	first := len(p.report.Figures)
+	err := phase.record(phase.name, cost)
+	// A large run takes a long time, so its results are also printed as they arrive.
+	for _, f := range p.report.Figures[first:] {
+		text := fmt.Sprintf("%.4g %s", f.Value, f.Unit)
+		if refusal != nil {
+			p.report.Refused, text = append(p.report.Refused, f.Name), "refused: "+refusal.Error()
+		}
+		fmt.Fprintf(os.Stderr, "  %s: %s\n", f.Name, text)
+	}
+	return err
 }
 
 // largePagePhase is the only phase that a server may refuse.
@@ -189,9 +213,8 @@ func (p *podsRun) restart(ctx context.Context) error {
 	return verifyPods(p.pods, 0, r.Kvs)
 }
 
-// updatePeakRSS raises the report's peak RSS to the sum of the running members' peaks.
+// updatePeakRSS raises the report's peak RSS to that of the largest running member.
 func (p *podsRun) updatePeakRSS() error {
-	var sum float64
 	for _, m := range p.members {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.cmd.Process.Pid))
 		_, rest, _ := strings.Cut(string(text), "VmHWM:")
@@ -199,9 +222,8 @@ func (p *podsRun) updatePeakRSS() error {
 		if _, parseErr := fmt.Sscan(rest, &kibibytes); parseErr != nil {
 			return fmt.Errorf("read the peak RSS: %w", errors.Join(err, parseErr))
 		}
-		sum += kibibytes * 1024
+		p.report.Server.RSSPeakBytes = max(p.report.Server.RSSPeakBytes, kibibytes*1024)
 	}
-	p.report.Server.RSSPeakBytes = max(p.report.Server.RSSPeakBytes, sum)
 	return nil
 }
 
@@ -209,18 +231,18 @@ func (p *podsRun) add(name string, value float64, unit string) {
 	p.report.Figures = append(p.report.Figures, figure{name, value, unit})
 }
 
-func (p *podsRun) record(name string, c phaseCost) {
+func (p *podsRun) record(name string, c phaseCost) error {
 	p.add(name+", CPU", c.cpuSeconds, "s")
 	p.add(name+", wall", c.wallSeconds, "s")
+	return p.updatePeakRSS()
 }
 
-func (p *podsRun) recordSettled(name string, c phaseCost) {
-	p.record(name, c)
+func (p *podsRun) recordSettled(name string, c phaseCost) error {
 	p.add(name+", wall until idle", c.settledSeconds, "s")
+	return p.record(name, c)
 }
 
-func (p *podsRun) recordWrites(name string, c phaseCost) {
-	p.record(name, c)
+func (p *podsRun) recordWrites(name string, c phaseCost) error {
 	p.add(name+", CPU per write", c.cpuSeconds*1e6/float64(p.latencyMicros.TotalCount()), "µs")
 	p.add(name+", maximum write latency", float64(p.latencyMicros.Max())/1000, "ms")
 	var sizeBytes int64
@@ -228,12 +250,13 @@ func (p *podsRun) recordWrites(name string, c phaseCost) {
 		sizeBytes += diskUsageBytes(m.dir)
 	}
 	p.add(name+", data directories", float64(sizeBytes)/1e9, "GB")
+	return p.record(name, c)
 }
 
-func (p *podsRun) recordTotals(name string, c phaseCost) {
-	p.recordWrites(name, c)
+func (p *podsRun) recordTotals(name string, c phaseCost) error {
 	r, writes := &p.report, p.latencyMicros.TotalCount()
 	r.Total.Operations, r.Total.PerSecond = writes, float64(writes)/c.wallSeconds
 	r.Total.P50, r.Total.P99 = float64(p.latencyMicros.ValueAtQuantile(50)), float64(p.latencyMicros.ValueAtQuantile(99))
 	r.Server.CPU, r.ClientCPU = c.cpuSeconds*1e6/float64(writes), c.clientCPUSeconds*1e6/float64(writes)
+	return p.recordWrites(name, c)
 }

@@ -24,6 +24,9 @@ const (
 	// A round of churn has one step per podsPerStep pods. A step deletes and recreates one pod, updates
 	// updatesPerStep other pods, creates eventsPerStep events and renews renewalsPerStep node leases.
 	podsPerStep, updatesPerStep, eventsPerStep, renewalsPerStep = 10, 4, 2, 12
+	// maxActivePods limits the pods that one round of writes is sized for. The changes between two compactions
+	// depend on the scheduler's throughput, not on the size of the cluster.
+	maxActivePods = 500_000
 	// eventsPerLease is kube-apiserver's default for the number of objects that share an etcd lease.
 	eventsPerLease = 1000
 	// eventTTLSeconds is longer than any run, because watchers expect only the client's own writes.
@@ -80,14 +83,14 @@ func (a *apiServer) fill(ctx context.Context) error {
 	})
 }
 
-// renewAll writes every node lease once for each of its pods.
+// renewAll writes node leases in turn, once for each active pod.
 func (a *apiServer) renewAll(ctx context.Context) error {
-	return a.runSteps(ctx, len(a.nodes)*podsPerNode, map[string]int{nodeLeasePrefix: 1}, a.renew)
+	return a.runSteps(ctx, min(len(a.nodes)*podsPerNode, maxActivePods), map[string]int{nodeLeasePrefix: 1}, a.renew)
 }
 
 // churn runs one round of churn on randomly chosen pods.
 func (a *apiServer) churn(ctx context.Context) error {
-	order, steps, round := a.rng.Perm(len(a.pods)), len(a.pods)/podsPerStep, a.revision
+	order, steps, round := a.rng.Perm(len(a.pods)), min(len(a.pods), maxActivePods)/podsPerStep, a.revision
 	leases := make([]int64, steps*eventsPerStep/eventsPerLease+1)
 	for i := range leases {
 		r, err := pb.NewLeaseClient(a.conns[0]).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: eventTTLSeconds})

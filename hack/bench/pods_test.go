@@ -20,7 +20,7 @@ func TestPodsWorkload(t *testing.T) {
 		t.Fatalf("build the server: %v\n%s", err, out)
 	}
 	s := settings{MetaStore: binary, Engines: []string{"memory"}, Pods: 600, TLS: true, diskDir: t.TempDir()}
-	r, err := s.measure(t.Context(), s.servers(podsWorkload)[1], comparison{Disk: diskReal, Members: 1, Workload: podsWorkload})
+	r, err := s.measure(t.Context(), s.servers(podsWorkload)[0], comparison{Disk: diskReal, Members: 1, Workload: podsWorkload})
 	if err != nil {
 		t.Fatal(err)
 	}

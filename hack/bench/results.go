@@ -131,7 +131,8 @@ func (r *results) print(out io.Writer) error {
 	return nil
 }
 
-// printFigureTable prints a row per figure and a column per server. All servers must have the same figures.
+// printFigureTable prints a row per figure and a column per server. The figures of each server must be
+// the first ones of the last server.
 func (c *comparison) printFigureTable(out io.Writer) error {
 	servers := slices.DeleteFunc(slices.Clone(c.Servers), func(s serverResults) bool { return s.Median == nil })
 	if len(servers) == 0 {
@@ -142,10 +143,14 @@ func (c *comparison) printFigureTable(out io.Writer) error {
 	for _, s := range servers {
 		fmt.Fprint(w, "\t", s.Name)
 	}
-	for i, f := range servers[0].Runs[0].Figures {
+	for i, f := range servers[len(servers)-1].Runs[0].Figures {
 		fmt.Fprint(w, "\n", f.Name)
 		var base *medians
 		for _, s := range servers {
+			if i >= len(s.Median.Figures) {
+				fmt.Fprint(w, "\t")
+				continue
+			}
 			text := withRatio(fmt.Sprintf("%.4g %s", s.Median.Figures[i], f.Unit), s.Median, base, func(m *medians) float64 { return m.Figures[i] })
 			if slices.ContainsFunc(s.Runs, func(r report) bool { return slices.Contains(r.Refused, f.Name) }) {
 				text = "refused"

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"metastore.io/metastore/hack/test/cgroup"
 	"metastore.io/metastore/hack/test/freeport"
 )
 
@@ -30,22 +31,28 @@ type server struct {
 	name, binary string
 	flags        []string
 	hasKeyspaces bool       // true for MetaStore
+	engine       string     // empty for etcd
 	tls          *mutualTLS // nil for plaintext
+	// If cgroupParent is set, each process runs in its own cgroup below it, limited to memoryBytes.
+	cgroupParent string
+	memoryBytes  int64
 }
 
 // commonFlags are passed to every server.
 var commonFlags = []string{
 	"--log-level=error", "--quota-backend-bytes=8589934592", "--heartbeat-interval=100", "--election-timeout=1000",
-	"--initial-cluster-state=new", "--initial-cluster-token=bench", "--enable-pprof",
+	"--initial-cluster-token=bench", "--enable-pprof",
 }
 
 // member is a running server process.
 type member struct {
-	clientAddr, dir string
-	healthURL       string
-	tls             *mutualTLS // nil for plaintext
-	cmd             *exec.Cmd
-	exited          chan struct{} // closed when the process has exited
+	clientAddr, dir          string
+	name, clientURL, peerURL string
+	healthURL                string
+	cgroupDir                string     // empty without a memory limit
+	tls                      *mutualTLS // nil for plaintext
+	cmd                      *exec.Cmd
+	exited                   chan struct{} // closed when the process has exited
 }
 
 // start starts a cluster of n members with data directories under dir, and waits until all are healthy. The
@@ -54,38 +61,14 @@ func (s *server) start(ctx context.Context, n int, dir string, pin bool) ([]*mem
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
-	addrs := make([]string, 2*n)
-	for i := range addrs {
-		addrs[i] = freeport.On("127.0.0.1")
-	}
-	scheme := "http://"
-	if s.tls != nil {
-		scheme = "https://"
-	}
-	var cluster []string
-	for i := range n {
-		cluster = append(cluster, fmt.Sprintf("m%d=%s%s", i, scheme, addrs[n+i]))
-	}
 	var list []*member
 	for i := range n {
-		m := &member{clientAddr: addrs[i], tls: s.tls, dir: filepath.Join(dir, fmt.Sprint("m", i)), exited: make(chan struct{})}
-		client, peer := scheme+addrs[i], scheme+addrs[n+i]
-		argv := append([]string{s.binary, fmt.Sprintf("--name=m%d", i), "--data-dir=" + m.dir,
-			"--listen-client-urls=" + client, "--advertise-client-urls=" + client,
-			"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer,
-			"--initial-cluster=" + strings.Join(cluster, ",")}, commonFlags...)
-		m.healthURL = client + "/health"
-		if s.tls != nil {
-			// If HTTP and gRPC share a TLS port, etcd serves gRPC through net/http, which is slower.
-			httpURL := scheme + freeport.On("127.0.0.1")
-			m.healthURL = httpURL + "/health"
-			argv = append(append(argv, s.tls.flags...), "--listen-client-http-urls="+httpURL)
+		list = append(list, s.newMember(dir, fmt.Sprint("m", i)))
+	}
+	for i, m := range list {
+		if err := s.launch(m, list, "new", pin); err != nil {
+			return list[:i], err
 		}
-		m.cmd = command(context.Background(), pin, serverCore, append(argv, s.flags...))
-		if err := m.run(m.dir + ".log"); err != nil {
-			return list, err
-		}
-		list = append(list, m)
 	}
 	for _, m := range list {
 		if err := m.waitHealthy(ctx); err != nil {
@@ -93,6 +76,53 @@ func (s *server) start(ctx context.Context, n int, dir string, pin bool) ([]*mem
 		}
 	}
 	return list, nil
+}
+
+// newMember returns a member with free ports and a data directory under dir, without starting it.
+func (s *server) newMember(dir, name string) *member {
+	scheme := "http://"
+	if s.tls != nil {
+		scheme = "https://"
+	}
+	addr := freeport.On("127.0.0.1")
+	return &member{
+		name: name, clientAddr: addr, clientURL: scheme + addr, peerURL: scheme + freeport.On("127.0.0.1"),
+		tls: s.tls, dir: filepath.Join(dir, name), exited: make(chan struct{}),
+	}
+}
+
+// launch starts the process of m, which is one of members. clusterState is "new" or "existing".
+func (s *server) launch(m *member, members []*member, clusterState string, pin bool) (err error) {
+	var cluster []string
+	for _, peer := range members {
+		cluster = append(cluster, peer.name+"="+peer.peerURL)
+	}
+	argv := append([]string{s.binary, "--name=" + m.name, "--data-dir=" + m.dir,
+		"--listen-client-urls=" + m.clientURL, "--advertise-client-urls=" + m.clientURL,
+		"--listen-peer-urls=" + m.peerURL, "--initial-advertise-peer-urls=" + m.peerURL,
+		"--initial-cluster=" + strings.Join(cluster, ","), "--initial-cluster-state=" + clusterState}, commonFlags...)
+	m.healthURL = m.clientURL + "/health"
+	if s.tls != nil {
+		// If HTTP and gRPC share a TLS port, etcd serves gRPC through net/http, which is slower.
+		httpURL := "https://" + freeport.On("127.0.0.1")
+		m.healthURL = httpURL + "/health"
+		argv = append(append(argv, s.tls.flags...), "--listen-client-http-urls="+httpURL)
+	}
+	if argv, m.cgroupDir, err = s.limitMemory(append(argv, s.flags...)); err != nil {
+		return err
+	}
+	m.cmd = command(context.Background(), pin, serverCore, argv)
+	return m.run(m.dir + ".log")
+}
+
+// limitMemory returns a command line that runs argv in a new cgroup, and the cgroup's directory. Without a
+// memory limit, it returns argv and "".
+func (s *server) limitMemory(argv []string) (wrapped []string, cgroupDir string, err error) {
+	if s.cgroupParent == "" {
+		return argv, "", nil
+	}
+	cgroupDir, err = cgroup.Create(s.cgroupParent, s.memoryBytes)
+	return append(cgroup.Wrapper(cgroupDir), argv...), cgroupDir, err
 }
 
 // The CPU cores that are used with -pin.
@@ -140,13 +170,23 @@ func (m *member) waitHealthy(ctx context.Context) error {
 		select {
 		case <-poll.C:
 		case <-m.exited:
-			text, err := os.ReadFile(m.dir + ".log")
-			return errors.Join(fmt.Errorf("the server exited: %s", text), err)
+			return m.exitError()
 		case <-ctx.Done():
 			return fmt.Errorf("wait for the server to become healthy: %w", ctx.Err())
 		}
 	}
 	return nil
+}
+
+// exitError returns an error with the member's log if its process has exited.
+func (m *member) exitError() error {
+	select {
+	case <-m.exited:
+		text, err := os.ReadFile(m.dir + ".log")
+		return errors.Join(fmt.Errorf("the server exited (%s): %s", m.cmd.ProcessState, text), err)
+	default:
+		return nil
+	}
 }
 
 func (m *member) healthy(ctx context.Context) bool {
@@ -179,6 +219,9 @@ func stop(list []*member) {
 		case <-limit:
 			_ = m.cmd.Process.Kill()
 			<-m.exited
+		}
+		if m.cgroupDir != "" {
+			_ = os.Remove(m.cgroupDir) // an empty cgroup that remains uses no resources
 		}
 	}
 }

@@ -11,9 +11,9 @@ import (
 
 // mutualTLS holds the mTLS settings of a cluster and its clients. They share one self-signed certificate.
 type mutualTLS struct {
-	flags      []string
-	config     *tls.Config
-	httpClient *http.Client
+	flags, clientFlags []string
+	config             *tls.Config
+	httpClient         *http.Client
 }
 
 func newMutualTLS(dir string) (*mutualTLS, error) {
@@ -26,6 +26,7 @@ func newMutualTLS(dir string) (*mutualTLS, error) {
 		return nil, err
 	}
 	t := &mutualTLS{config: config, httpClient: &http.Client{Transport: &http.Transport{TLSClientConfig: config}}}
+	t.clientFlags = []string{"--cert=" + files.CertFile, "--key=" + files.KeyFile, "--cacert=" + files.CertFile}
 	for _, prefix := range []string{"--", "--peer-"} {
 		t.flags = append(t.flags, prefix+"cert-file="+files.CertFile, prefix+"key-file="+files.KeyFile,
 			prefix+"trusted-ca-file="+files.CertFile, prefix+"client-cert-auth")

@@ -273,7 +273,7 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 	check(err)
 	stream, err := os.Create(filepath.Join(t.TempDir(), "stream"))
 	check(err)
-	check(replica.WriteSnapshot(stream, group, snap.Index, snap.Term, snap))
+	check(replica.WriteSnapshot(stream, state.MaxSupportedFeatureLevel, group, snap.Index, snap.Term, snap))
 	_, err = stream.Seek(0, 0)
 	check(err)
 	imp, err := s.FirstGroup.Engines.BeginImport()

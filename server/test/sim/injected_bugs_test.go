@@ -183,7 +183,7 @@ func (g *groupDriver) omitKeyspaces(stream []byte) []byte {
 		b.DeleteRange(s, engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey())
 	}
 	var out bytes.Buffer
-	if err := errors.Join(err, e.Apply(b), replica.WriteSnapshot(&out, g.id, index, term, e), e.Close()); err != nil {
+	if err := errors.Join(err, e.Apply(b), replica.WriteSnapshot(&out, state.MaxSupportedFeatureLevel, g.id, index, term, e), e.Close()); err != nil {
 		w.failf("write another snapshot: %v", err)
 	}
 	return out.Bytes()

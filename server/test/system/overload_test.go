@@ -21,6 +21,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/time/rate"
 
+	"metastore.io/metastore/hack/test/cgroup"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/store/engine/rocksdb"
 	"metastore.io/metastore/server/sys/goheap"
@@ -129,21 +130,14 @@ func limitMemory(t *testing.T, m *member.Member, engine string) {
 		m.Env = append(m.Env, fmt.Sprint("GOMEMLIMIT=", goheap.HeapLimitBytes(*overloadMiB<<20, c.RocksDBMemoryBytes())))
 		return
 	}
-	dir := filepath.Join(*overloadCgroup, fmt.Sprintf("metastore-%d-%s", os.Getpid(), m.Name))
-	if err := os.Mkdir(dir, 0o755); err != nil {
+	dir, err := cgroup.Create(*overloadCgroup, *overloadMiB<<20)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		m.Kill()
 		member.Eventually(t, 10*time.Second, func() error { return os.Remove(dir) })
 	})
-	for _, file := range []string{"memory.max", "memory.limit_in_bytes"} {
-		if _, err := os.Stat(filepath.Join(dir, file)); err == nil {
-			if err := os.WriteFile(filepath.Join(dir, file), fmt.Append(nil, *overloadMiB<<20), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
 	m.Cgroup = dir
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/cgroup"
 	"metastore.io/metastore/hack/test/freeport"
 )
 
@@ -105,8 +106,8 @@ func (m *Member) Start() {
 func (m *Member) StartWithArgs(args []string) {
 	m.T.Helper()
 	var wrapper []string
-	if m.Cgroup != "" { // To start the server inside the cgroup, run a shell that joins the cgroup and then execs the server.
-		wrapper = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.Cgroup}
+	if m.Cgroup != "" {
+		wrapper = cgroup.Wrapper(m.Cgroup)
 	}
 	if m.Netns != "" {
 		wrapper = append(wrapper, "ip", "netns", "exec", m.Netns)
