@@ -51,6 +51,7 @@ var restricted = map[string][]string{
 	"server/store/engine/enginetest": {"server/test"},
 	"operator/member/membertest":     {},
 	"hack/test/freeport":             {"hack", "server/test"},
+	"hack/test/cgroup":               {"hack", "server/test"},
 }
 
 // oracle is etcd's server. Tests compare against it, but production code must not depend on it,
@@ -102,7 +103,7 @@ func violation(l importLine) string {
 
 // layerViolation checks an import of one of this module's packages.
 func layerViolation(l importLine, target string) string {
-	if l.test && (under(l.dir, "hack") || target == "hack/test/freeport") {
+	if l.test && (under(l.dir, "hack") || target == "hack/test/freeport" || target == "hack/test/cgroup") {
 		return ""
 	}
 	if allowed, ok := restricted[target]; ok {
