@@ -126,7 +126,7 @@ func (p *podsRun) restore(ctx context.Context) error {
 	stop(p.members[1:])
 	p.members = p.members[:1]
 	err := p.runBackupCommand(ctx, "restore", backupName, "--from="+p.backupDir(), "--data-dir="+m.dir,
-		"--name="+m.name, "--initial-advertise-peer-urls="+m.peerURL, "--storage-engine="+p.server.engine)
+		"--name="+m.name, "--initial-advertise-peer-urls="+m.peerURL, "--storage-engine="+p.server.engine, clusterTokenFlag)
 	if err != nil {
 		return err
 	}

@@ -38,10 +38,12 @@ type server struct {
 	memoryBytes  int64
 }
 
+const clusterTokenFlag = "--initial-cluster-token=bench"
+
 // commonFlags are passed to every server.
 var commonFlags = []string{
 	"--log-level=error", "--quota-backend-bytes=8589934592", "--heartbeat-interval=100", "--election-timeout=1000",
-	"--initial-cluster-token=bench", "--enable-pprof",
+	clusterTokenFlag, "--enable-pprof",
 }
 
 // member is a running server process.
