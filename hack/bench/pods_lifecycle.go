@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -152,9 +151,6 @@ func (p *podsRun) runBackupCommand(ctx context.Context, args ...string) (err err
 
 func (p *podsRun) recordBackupCommand(name string, c phaseCost) error {
 	p.add(name+", CPU of the command", (p.lastCommand.UserTime() + p.lastCommand.SystemTime()).Seconds(), "s")
-	if usage, ok := p.lastCommand.SysUsage().(*syscall.Rusage); ok {
-		p.add(name+", peak RSS of the command", float64(usage.Maxrss)*1024/1e6, "MB")
-	}
 	p.add(name+", backup size", float64(diskUsageBytes(p.backupDir()))/1e9, "GB")
 	return p.record(name, c)
 }
