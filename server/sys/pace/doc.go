@@ -7,7 +7,7 @@
 // The resource is usually the CPUs. Package processors detects contention for them, and only in the server's
 // binary, so the simulator and other tests do not depend on the load of their machine. All tasks share the
 // guaranteed time, a fifth of each CPU, in FIFO order. A fixed share per task would waste the CPUs of a large
-// machine, and would let many tasks saturate a small one.
+// machine, and would let many tasks saturate a small one. The exception is NewForResourceHolder.
 //
 // Any package may use pace. It imports no other server package and starts no goroutines.
 package pace
