@@ -37,15 +37,16 @@ var ErrClosed = errors.New("engine: closed")
 // defragmentation. The engine's data is unchanged in that case.
 var ErrNoSpace = errors.New("not enough free disk space to defragment")
 
-// Reader reads rows from an engine or a snapshot. Each call sees one consistent view of the data. All methods
-// are safe for concurrent use.
+// Reader reads rows from an engine or a snapshot. Get and Scan see one consistent view of the data. All
+// methods are safe for concurrent use.
 type Reader interface {
 	// Get returns the value of a key. The caller may retain the value but must not modify it.
 	Get(s Space, key []byte) (value []byte, ok bool, err error)
 	// GetMany sets values[i] to the value of keys[i], or to nil if the key does not exist; an empty value is
 	// non-nil. The caller may retain the values but must not modify them. If mem is not nil, values may be
 	// allocated from it and are valid only until it is reset. GetMany is fast for ascending keys, and fastest
-	// for adjacent ones.
+	// for adjacent ones. Unless the Reader is a Snapshot, some keys may be read before a concurrent batch and
+	// others after it.
 	//
 	// It returns the number of keys that it looked up. That is at least one, but fewer than len(keys) if it
 	// would have to copy more than about MaxGetManyBytes.

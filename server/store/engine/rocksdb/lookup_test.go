@@ -3,7 +3,10 @@
 package rocksdb
 
 import (
+	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,5 +82,40 @@ func TestLookupsOfOldVersions(t *testing.T) {
 				t.Errorf("%s has the value %q, want %q", keys[i], v, want)
 			}
 		}
+	}
+}
+
+// Reading many keys does not make RocksDB rewrite the files that hold them.
+func TestLookupsCauseNoCompaction(t *testing.T) {
+	o, dir := DefaultOptions(), t.TempDir()
+	o.Level0FileNumCompactionTrigger = 1
+	e, b := openRocks(t, o, dir), engine.NewBatch()
+	keys := make([][]byte, 200)
+	for i := range keys {
+		keys[i] = fmt.Appendf(nil, "%03d", len(keys)-i)
+		b.Put(engine.RevisionsSpace, keys[i], []byte("value"))
+	}
+	later := engine.NewBatch() // RocksDB rewrites only files that are older than the latest write
+	later.Put(engine.MetaSpace, []byte("later"), nil)
+	if err := errors.Join(e.Apply(b), e.Apply(later), e.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	settledFiles := func() []string {
+		for e.db.GetPropertyCF("rocksdb.compaction-pending", e.columnFamilies[1+engine.RevisionsSpace]) != "0" ||
+			e.db.GetProperty("rocksdb.num-running-compactions") != "0" {
+			time.Sleep(time.Millisecond)
+		}
+		files, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return files
+	}
+	before := settledFiles()
+	if n, err := e.GetMany(engine.RevisionsSpace, keys, make([][]byte, len(keys)), nil); n != len(keys) || err != nil {
+		t.Fatalf("read %d of %d keys: %v", n, len(keys), err)
+	}
+	if after := settledFiles(); !slices.Equal(before, after) {
+		t.Errorf("the files were %v, and are %v after a read", before, after)
 	}
 }

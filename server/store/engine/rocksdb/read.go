@@ -15,7 +15,8 @@ func (e *rocksEngine) Get(s engine.Space, key []byte) ([]byte, bool, error) {
 	return e.get(s, nil, key)
 }
 
-// GetMany reads several keys from one consistent view.
+// GetMany reads the latest values of several keys. It takes no snapshot, because releasing one makes RocksDB
+// rewrite every file that was moved to the last level without being compacted, which can be the whole store.
 func (e *rocksEngine) GetMany(s engine.Space, keys, values [][]byte, mem *engine.ScratchAllocator) (int, error) {
 	return e.getMany(s, nil, keys, values, mem)
 }

@@ -432,11 +432,6 @@ void* ms_get(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snap
              char** err) {
   std::unique_ptr<Values> values(new Values);
   values->rows.resize(n);
-  std::unique_ptr<rocksdb::ManagedSnapshot> temp_snapshot;
-  if (snapshot == nullptr && n > kGetKeys) {
-    temp_snapshot.reset(new rocksdb::ManagedSnapshot(db->rep));
-    snapshot = temp_snapshot->snapshot();
-  }
   Slice slices[kGetKeys];
   Status statuses[kGetKeys];
   size_t bytes = 0;
