@@ -51,7 +51,8 @@ func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember)
 	}
 	receiving, stop := context.WithCancel(ctx)
 	archive := newProducerPipe(func(w io.Writer) error { return e.writeTar(receiving, w, all) })
-	o, err := t.uploadObject(ctx, keyspacesFile, archive, maxBytes, stop)
+	plain := newDigestReader(archive)
+	storedBytes, storedSHA256, err := t.uploadObject(ctx, keyspacesFile, plain, maxBytes, stop)
 	_ = archive.Close() // uploadObject has already read the pipe to the end or failed
 	if errors.Is(err, errAllKeyspacesDeleted) {
 		return nil
@@ -60,7 +61,7 @@ func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember)
 		return err
 	}
 	t.manifest.KeyspacesTar = KeyspacesTarInfo{
-		KeyspaceCount: e.exportedCount, TarBytes: o.plainBytes, StoredBytes: o.storedBytes, TarSHA256: o.plainSHA256, StoredSHA256: o.storedSHA256,
+		KeyspaceCount: e.exportedCount, TarBytes: plain.bytesRead, StoredBytes: storedBytes, TarSHA256: plain.sha256Hex(), StoredSHA256: storedSHA256,
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash"
@@ -31,8 +32,10 @@ type snapshotStream struct {
 	unreadChunkData []byte
 	// remainingBytes is the number of database bytes not yet received.
 	remainingBytes int64
-	// hasher hashes the database bytes received so far.
+	// hasher hashes the database bytes received so far, and after they are verified, the trailer.
 	hasher hash.Hash
+	// sha256Hex is the digest of the whole snapshot. It is set once the snapshot is received and verified.
+	sha256Hex string
 	// trailerSHA256 is the checksum that the member sends after the database.
 	trailerSHA256 []byte
 	// spoolFile is a local copy of the snapshot, or nil if the snapshot is streamed.
@@ -103,9 +106,14 @@ func (in *snapshotStream) Read(b []byte) (int, error) {
 		return in.spoolFile.Read(b)
 	}
 	for len(in.unreadChunkData) == 0 {
+		if in.sha256Hex != "" {
+			return 0, io.EOF
+		}
 		part, _, err := in.receiveChunk()
 		if errors.Is(err, io.EOF) {
 			if in.remainingBytes == 0 && bytes.Equal(in.hasher.Sum(nil), in.trailerSHA256) {
+				in.hasher.Write(in.trailerSHA256)
+				in.sha256Hex = hex.EncodeToString(in.hasher.Sum(nil))
 				return 0, io.EOF
 			}
 			err = errIncompleteSnapshot

@@ -256,14 +256,13 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 	if err = t.spoolIfNeeded(in, file); err == nil && in.spoolFile != nil {
 		err = h.wait() // wait for HashKV before uploading, because a HashKV failure cancels only the member's stream, not a local file read
 	}
-	var o backupObject
 	if err == nil {
-		o, err = t.uploadObject(ctx, snapshotFile, &eofHookReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
+		t.manifest.StoredBytes, t.manifest.StoredSHA256, err = t.uploadObject(ctx, snapshotFile, &eofHookReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
 	_ = h.wait() // wait for the HashKV goroutine to exit; its error was handled above
 	t.manifest.KVHash, t.manifest.KeyCount = h.hash, h.keyCount
-	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256, t.manifest.StoredBytes, t.manifest.StoredSHA256 = o.plainBytes, o.plainSHA256, o.storedBytes, o.storedSHA256
+	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256 = in.sizeBytes, in.sha256Hex
 	return err
 }
 
@@ -336,11 +335,11 @@ func inspectSnapshot(file string, check etcdsnap.HashCheck) (c etcdsnap.Snapshot
 	return c, errors.Join(err, f.Close())
 }
 
-// uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. Before
-// returning, it calls stop, which must unblock any pending Read on r.
-func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (backupObject, error) {
-	plain := newDigestReader(r)
-	encoded := newEncodingReader(plain, t.opts.Codec.Compression, t.ageRecipients)
+// uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes, and returns
+// the size and SHA-256 of the stored object. Before returning, it calls stop, which must unblock any pending
+// Read on r.
+func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (sizeBytes int64, sha256Hex string, err error) {
+	encoded := newEncodingReader(r, t.opts.Codec.Compression, t.ageRecipients)
 	defer func() { _ = encoded.Close() }() // Put has already read the pipe to the end or failed
 	defer stop()
 	stored := newDigestReader(encoded)
@@ -354,10 +353,10 @@ func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reade
 	}
 	// Leave a margin for zstd and age, which add at most 0.1%.
 	if err := t.dest.Put(ctx, name, &eofHookReader{stored, beforeVisible}, maxBytes+maxBytes/100+codec.CopyBufferBytes); err != nil {
-		return backupObject{}, err
+		return 0, "", err
 	}
 	t.opts.Logger.Info("stored", "object", name, "bytes", stored.bytesRead)
-	return backupObject{name, plain.bytesRead, stored.bytesRead, plain.sha256Hex(), stored.sha256Hex()}, nil
+	return stored.bytesRead, stored.sha256Hex(), nil
 }
 
 // verifyUploadedBackup reads the uploaded backup back, if TakeOptions.VerificationMethod requests it.

@@ -14,9 +14,10 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// MaxStreamChunkBytes is the maximum size of the chunks that Streamer.Stream sends. It matches etcd's
-// Snapshot RPC.
-const MaxStreamChunkBytes = 32 << 10
+// MaxStreamChunkBytes is the maximum size of the chunks that Streamer.Stream sends. A chunk leaves space for
+// the other fields of its response, because a grpc-go client clears a 1 MiB buffer for each message that exceeds
+// 32 KiB.
+const MaxStreamChunkBytes = 32<<10 - 128
 
 // scanChunkBytes is roughly how much data is read from the store before the generated pages are written out
 // and the work may pause. It limits the memory needed to write a snapshot.
