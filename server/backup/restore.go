@@ -203,8 +203,12 @@ func (r *restorer) prepareSnapshot(ctx context.Context) (string, *RestoreResult,
 		return "", nil, 0, addChangeArchiveHint(ctx, r.sourceStore, r.opts.BackupName, err)
 	}
 	err = requireAgeIdentity(m, keys)
+	requiredBytes := m.requiredRestoreSpaceBytes()
+	if r.opts.MemberConfig.StorageEngine == config.EngineRocksDB {
+		requiredBytes = m.requiredRocksDBRestoreSpaceBytes()
+	}
 	if err == nil {
-		err = checkFreeSpace(r.dirSwap.parentDir(), m.requiredRestoreSpaceBytes())
+		err = checkFreeSpace(r.dirSwap.parentDir(), requiredBytes)
 	}
 	if err == nil {
 		err = extractSnapshot(ctx, r.sourceStore, m, keys, r.dirSwap.snapshotPath)

@@ -258,6 +258,14 @@ func (m *Manifest) requiredRestoreSpaceBytes() int64 {
 	return requiredRestoreSpaceBytes(m.SnapshotBytes + m.KeyspacesTar.TarBytes)
 }
 
+// requiredRocksDBRestoreSpaceBytes is like requiredRestoreSpaceBytes, but allows for RocksDB's compression, whose
+// output is up to about twice as large as zstd's. If the estimate is too low, the restore fails later, with the
+// same reason.
+func (m *Manifest) requiredRocksDBRestoreSpaceBytes() int64 {
+	saved := m.SnapshotBytes + m.KeyspacesTar.TarBytes - 2*(m.StoredBytes+m.KeyspacesTar.StoredBytes)
+	return m.requiredRestoreSpaceBytes() - max(saved, 0)
+}
+
 // checkSnapshotMatchesManifest returns an error if the revision, compact revision, Raft index or term of an extracted
 // snapshot differs from the manifest.
 func checkSnapshotMatchesManifest(m *Manifest, file string) error {

@@ -29,7 +29,7 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 	f.registerAgeIdentityFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
 	fs := c.Flags()
-	fs.StringVar(&m.DataDir, "data-dir", "", "Data directory to create. Its parent directory needs free space for twice the size of the data.")
+	fs.StringVar(&m.DataDir, "data-dir", "", "Data directory to create. Its parent directory needs free space for up to twice the size of the data.")
 	fs.StringVar(&m.Name, "name", m.Name, "Human-readable name for this member.")
 	serverflags.RegisterStorageEngineFlag(fs, &m.StorageEngine)
 	fs.StringVar(&m.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs (default: only this member).")
