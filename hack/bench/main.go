@@ -34,6 +34,7 @@ type settings struct {
 	Pin       bool     `json:"pin"`
 	Pods      int      `json:"pods"`
 	TLS       bool     `json:"tls"`
+	LastPhase string   `json:"lastPhase,omitempty"`
 	MemoryMiB int64    `json:"memoryMiB,omitempty"`
 	cgroup    string
 	diskDir   string
@@ -77,6 +78,7 @@ func parse(args []string) (s settings, err error) {
 	fs.BoolVar(&s.Pin, "pin", false, "pin the servers to core 0 and the load generator to core 1")
 	fs.IntVar(&s.Pods, "pods", 50_000, "number of pods in the "+podsWorkload+" workload")
 	fs.BoolVar(&s.TLS, "tls", false, "use mTLS for clients and peers in the "+podsWorkload+" workload")
+	fs.StringVar(&s.LastPhase, "last-phase", "", "phase after which the "+podsWorkload+" workload stops: "+strings.Join(lastPhases, " or "))
 	fs.Int64Var(&s.MemoryMiB, "memory-mib", 0, "memory limit of each server process, in MiB; requires -cgroup")
 	fs.StringVar(&s.cgroup, "cgroup", "", "cgroup directory (v1 or v2) in which to create the cgroups for -memory-mib")
 	fs.StringVar(&s.diskDir, "disk-folder", "dist/bench", "parent of the data directories with -disk="+diskReal)
@@ -125,6 +127,8 @@ func (s *settings) validate() error {
 		return invalid("pods", s.Pods, fmt.Sprint(minPods, " or more"))
 	case s.TLS && !slices.Equal(s.Workloads, []string{podsWorkload}):
 		return invalid("tls", s.TLS, "false unless -workload="+podsWorkload)
+	case s.LastPhase != "" && !slices.Contains(lastPhases, s.LastPhase):
+		return invalid("last-phase", s.LastPhase, strings.Join(lastPhases, " or "))
 	case s.MemoryMiB < 0 || (s.MemoryMiB > 0) != (s.cgroup != ""):
 		return invalid("memory-mib", s.MemoryMiB, "1 or more with -cgroup, and 0 without it")
 	case s.Client != "lean" && s.Client != "grpc":
@@ -148,6 +152,10 @@ func (s *settings) servers(workload string) []server {
 		flags := []string{"--storage-engine=" + e}
 		if strings.HasPrefix(workload, "keyspaces-") {
 			flags = append(flags, "--keyspace-domain="+keyspaceDomain)
+		}
+		if s.MemoryMiB > 0 { // as the operator derives them from a memory limit
+			flags = append(flags, fmt.Sprint("--rocksdb-block-cache-bytes=", s.MemoryMiB<<20/4),
+				fmt.Sprint("--rocksdb-write-buffer-bytes=", min(s.MemoryMiB<<20/32, 64<<20)), "--rocksdb-max-write-buffer-number=4")
 		}
 		list = append(list, server{name: "metastore " + e, binary: s.MetaStore, flags: flags, hasKeyspaces: true, engine: e})
 	}

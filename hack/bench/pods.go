@@ -20,8 +20,10 @@ const (
 	podsWorkload = "kubernetes-pods"
 	minPods      = 100
 	// Members are idle once each uses less than idleUtilization of a core, on average, for idleWindow.
-	idleUtilization = 0.03
-	idleWindow      = 500 * time.Millisecond
+	// The window is longer than the second after which an idle MetaStore member flushes its memtables, so that
+	// the flush and the RocksDB compactions that it triggers count toward the phase that caused them.
+	idleUtilization = 0.02
+	idleWindow      = 1500 * time.Millisecond
 	idleTimeout     = time.Hour
 )
 
@@ -53,9 +55,15 @@ func measurePods(ctx context.Context, c *cluster) (*report, error) {
 		if err := p.runPhase(ctx, phase); err != nil {
 			return nil, fmt.Errorf("%s: %w", phase.name, err)
 		}
+		if phase.name == p.LastPhase {
+			break
+		}
 	}
 	return &p.report, nil
 }
+
+// lastPhases are the phases after which a run can stop early.
+var lastPhases = []string{"churn", "compaction of ten rows"}
 
 type phase struct {
 	name   string
@@ -90,14 +98,18 @@ func (p *podsRun) phases() []phase {
 		}, nil},
 		{"restart after kill -9 during a compaction", p.restart, p.recordSettled},
 		{"verify after the restarts", verify, nil},
-		{"add a member", p.addMember, p.recordAddedMember},
-		{"remove the member", p.removeMember, nil},
 	}
 	if p.server.engine == "" {
 		return phases
 	}
-	return append(phases, phase{"backup", p.backUp, p.recordBackupCommand}, phase{"destroy the cluster", p.destroy, nil},
-		phase{"restore and start", p.restore, p.recordBackupCommand}, phase{"verify after the restore", verify, nil})
+	return append(phases, []phase{
+		{"add a member", p.addMember, p.recordAddedMember},
+		{"remove the member", p.removeMember, nil},
+		{"backup", p.backUp, p.recordBackupCommand},
+		{"destroy the cluster", p.destroy, nil},
+		{"restore and start", p.restore, p.recordBackupCommand},
+		{"verify after the restore", verify, nil},
+	}...)
 }
 
 func (p *podsRun) runPhase(ctx context.Context, phase phase) error {

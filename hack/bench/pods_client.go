@@ -25,8 +25,8 @@ const (
 	// updatesPerStep other pods, creates eventsPerStep events and renews renewalsPerStep node leases.
 	podsPerStep, updatesPerStep, eventsPerStep, renewalsPerStep = 10, 4, 2, 12
 	// maxActivePods limits the pods that one round of writes is sized for. The changes between two compactions
-	// depend on the scheduler's throughput, not on the size of the cluster.
-	maxActivePods = 500_000
+	// depend on the scheduler's throughput, not on the size of the cluster: 500 pods per second for five minutes.
+	maxActivePods = 150_000
 	// eventsPerLease is kube-apiserver's default for the number of objects that share an etcd lease.
 	eventsPerLease = 1000
 	// eventTTLSeconds is longer than any run, because watchers expect only the client's own writes.
