@@ -3,6 +3,7 @@ package node
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"metastore.io/metastore/server/node/storage"
@@ -71,4 +72,35 @@ func TestLeaseCheckpointIsKept(t *testing.T) {
 		wantLevel(t, level, n)
 		wantTTL("after a restore", "", want)
 	}
+}
+
+// A new leader continues from the checkpoint, and a keep-alive through a follower clears it on all members.
+func TestLeaseCheckpointSurvivesLeaderChanges(t *testing.T) {
+	t.Parallel()
+	const ttl, remaining = 10_000, 1000
+	nodes := startReady(t, threeConfigs(t)...)
+	g := &goldenFiller{t: t}
+	granted, err := nodes[0].client(t, "", "").Grant(t.Context(), ttl)
+	g.must(nil, err)
+	leader := func() int {
+		g.must(nil, nodes[0].firstGroupDriver.ReadBarrier(t.Context()))
+		id := nodes[0].firstGroupDriver.Status().LeaderID
+		return slices.IndexFunc(nodes, func(n *Node) bool { return n.firstGroupDriver.Status().ID == id })
+	}
+	wantTTLFromNextLeader := func(want int64) {
+		t.Helper()
+		from := leader()
+		to := nodes[(from+1)%3]
+		g.must(nodes[from].client(t, "", "").MoveLeader(t.Context(), to.firstGroupDriver.Status().ID))
+		if r, err := to.client(t, "", "").TimeToLive(t.Context(), granted.ID); err != nil || r.TTL < want/2 || r.TTL > want+60 {
+			t.Fatalf("%+v, %v; want a TTL of about %d s", r, err, want)
+		}
+	}
+	d := nodes[leader()].firstGroupDriver
+	r, _, err := d.Propose(t.Context(), state.NewLeaseCheckpointCommand(d.Status().Term, []lease.Checkpoint{{ID: lease.ID(granted.ID), RemainingTTLSeconds: remaining}}))
+	g.must(nil, err)
+	g.must(nil, r.Err)
+	wantTTLFromNextLeader(remaining)
+	g.must(nodes[(leader()+2)%3].client(t, "", "").KeepAliveOnce(t.Context(), granted.ID))
+	wantTTLFromNextLeader(ttl)
 }
