@@ -1,14 +1,20 @@
 package backup
 
 import (
+	"crypto/rand"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
 // mountSmallFS mounts a small file system.
@@ -82,4 +88,36 @@ func TestNoSpace(t *testing.T) {
 	}
 	_, err = Verify(t.Context(), VerifyOptions{BackupName: "b", Source: o.Destination, RunRestoreTest: true, ScratchDir: volume, Logger: discardLogger})
 	wantReason(t, "a restore test in it", err, failure.NoSpace)
+}
+
+// A restore whose data compresses worse in RocksDB than estimated fails with NoSpace, and leaves nothing behind.
+func TestSoakRestoreOutgrowsEstimate(t *testing.T) {
+	t.Parallel()
+	if !rocksdb.IsCompiledIn {
+		t.Skip("built without RocksDB")
+	}
+	endpoint, client := startMember(t, 0)
+	value := make([]byte, 128<<10) // zstd stores the repetitions once, but RocksDB cannot compress them
+	_, _ = rand.Read(value)        // never fails
+	for i := range 1000 {
+		if _, err := client.Put(t.Context(), strconv.Itoa(i), string(value)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	dest := t.TempDir()
+	m, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
+	if err != nil {
+		t.Fatal(err)
+	}
+	volume := mountSmallFS(t, fmt.Sprint(m.requiredRocksDBRestoreSpaceBytes()>>10+1024))
+	o := restoreOptions("b", dest, filepath.Join(volume, "data"))
+	o.MemberConfig.StorageEngine = config.EngineRocksDB
+	_, err = Restore(t.Context(), o)
+	wantReason(t, "a volume that fills up", err, failure.NoSpace)
+	if err != nil && strings.Contains(err.Error(), "are required") {
+		t.Errorf("the restore was refused in advance: %v", err)
+	}
+	if left := listDir(t, volume); len(left) > 0 {
+		t.Errorf("the full volume keeps %v", left)
+	}
 }

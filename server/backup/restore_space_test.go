@@ -10,7 +10,7 @@ func TestRequiredRocksDBRestoreSpace(t *testing.T) {
 	}{
 		"compressed":     {Manifest{SnapshotBytes: 40 * gib, StoredBytes: 6 * gib}, 52*gib + margin},
 		"incompressible": {Manifest{SnapshotBytes: 40 * gib, StoredBytes: 39 * gib}, 80*gib + margin},
-		"keyspaces":      {Manifest{KeyspacesTar: KeyspacesTarInfo{TarBytes: 40 * gib, StoredBytes: 6 * gib}}, 52*gib + margin},
+		"repetitive":     {Manifest{SnapshotBytes: 40 * gib, StoredBytes: gib}, 50*gib + margin},
 	} {
 		if got := tc.manifest.requiredRocksDBRestoreSpaceBytes(); got != tc.want {
 			t.Errorf("%s: got %d bytes, want %d", name, got, tc.want)

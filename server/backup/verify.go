@@ -258,12 +258,12 @@ func (m *Manifest) requiredRestoreSpaceBytes() int64 {
 	return requiredRestoreSpaceBytes(m.SnapshotBytes + m.KeyspacesTar.TarBytes)
 }
 
-// requiredRocksDBRestoreSpaceBytes is like requiredRestoreSpaceBytes, but allows for RocksDB's compression, whose
-// output is up to about twice as large as zstd's. If the estimate is too low, the restore fails later, with the
-// same reason.
+// requiredRocksDBRestoreSpaceBytes is like requiredRestoreSpaceBytes, but expects RocksDB to compress the default
+// keyspace to twice the size that zstd reached, and to no less than a quarter. This is only an estimate, because
+// RocksDB compresses each block by itself. If it is too low, the restore fails later, with the same reason.
 func (m *Manifest) requiredRocksDBRestoreSpaceBytes() int64 {
-	saved := m.SnapshotBytes + m.KeyspacesTar.TarBytes - 2*(m.StoredBytes+m.KeyspacesTar.StoredBytes)
-	return m.requiredRestoreSpaceBytes() - max(saved, 0)
+	compressedBytes := min(max(2*m.StoredBytes, m.SnapshotBytes/4), m.SnapshotBytes)
+	return m.requiredRestoreSpaceBytes() - m.SnapshotBytes + compressedBytes
 }
 
 // checkSnapshotMatchesManifest returns an error if the revision, compact revision, Raft index or term of an extracted

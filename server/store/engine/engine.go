@@ -45,8 +45,8 @@ type Reader interface {
 	// GetMany sets values[i] to the value of keys[i], or to nil if the key does not exist; an empty value is
 	// non-nil. The caller may retain the values but must not modify them. If mem is not nil, values may be
 	// allocated from it and are valid only until it is reset. GetMany is fast for ascending keys, and fastest
-	// for adjacent ones. Unless the Reader is a Snapshot, some keys may be read before a concurrent batch and
-	// others after it.
+	// for adjacent ones. Unless the Reader is a Snapshot, a call with more than 64 keys, or with widely
+	// spaced ones, may read some keys before a concurrent batch and others after it.
 	//
 	// It returns the number of keys that it looked up. That is at least one, but fewer than len(keys) if it
 	// would have to copy more than about MaxGetManyBytes.
