@@ -127,6 +127,8 @@ func (s *settings) validate() error {
 		return invalid("pods", s.Pods, fmt.Sprint(minPods, " or more"))
 	case s.TLS && !slices.Equal(s.Workloads, []string{podsWorkload}):
 		return invalid("tls", s.TLS, "false unless -workload="+podsWorkload)
+	case s.LastPhase != "" && !slices.Equal(s.Workloads, []string{podsWorkload}):
+		return invalid("last-phase", s.LastPhase, "empty unless -workload="+podsWorkload)
 	case s.LastPhase != "" && !slices.Contains(lastPhases, s.LastPhase):
 		return invalid("last-phase", s.LastPhase, strings.Join(lastPhases, " or "))
 	case s.MemoryMiB < 0 || (s.MemoryMiB > 0) != (s.cgroup != ""):
