@@ -40,7 +40,7 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 		now, wait := time.Now(), maxCompactionCheckInterval
 		for _, k := range n.readyKeyspaces() {
 			c := n.compactionPolicy(k, memberPolicy)
-			if c.IsDisabled() {
+			if c.IsDisabled() || !k.Keyspace().Replication().IsWritable() { // a replica follows the compactions of its source
 				continue
 			}
 			id := k.Keyspace().ID()

@@ -35,6 +35,7 @@ func fillGolden(t *testing.T, n *Node) (removed []uint64) {
 	g := &goldenFiller{t: t, c: n.client(t, "", "")}
 	g.groups(n)
 	g.keyspaces(n, "one", "two", "retired", "deleted")
+	g.markPromotedAndFenced(n, "one")
 	g.leases(100_000, 5000, 3600)
 	g.writes(40)
 	g.users()
@@ -85,6 +86,15 @@ func (g *goldenFiller) checkpoint(n *Node, i int) {
 	d := n.firstGroupDriver
 	l, _ := d.Machine().Leases().Lookup(d.Machine().Leases().ListIDs()[i])
 	r, _, err := d.Propose(g.t.Context(), state.NewLeaseCheckpointCommand(d.Status().Term, []lease.Checkpoint{{ID: l.ID, RemainingTTLSeconds: l.TTLSeconds / 2}}))
+	g.must(nil, errors.Join(err, r.Err))
+}
+
+// markPromotedAndFenced gives a keyspace the state of a promoted replica that another replica has fenced.
+func (g *goldenFiller) markPromotedAndFenced(n *Node, name string) {
+	g.t.Helper()
+	c := state.NewSetReplicationCommand(&state.Replication{ID: 7, Attempts: 1, Promotion: &state.Promotion{SourceFenced: true}, Fences: []uint64{9}}, 0)
+	c.Keyspace = n.raftGroups.FindKeyspace(name).ID()
+	r, _, err := n.firstGroupDriver.Propose(g.t.Context(), c)
 	g.must(nil, errors.Join(err, r.Err))
 }
 

@@ -73,6 +73,7 @@ type goldenStore struct {
 	AuthRevision              uint64
 	Users                     []*authpb.User
 	Roles                     []*authpb.Role
+	Replication               *state.Replication `json:",omitempty"`
 }
 
 // goldenKeyspace is the expected state of a keyspace other than the default one.
@@ -190,6 +191,9 @@ func recordStore(t *testing.T, k *state.Keyspace, rev int64) goldenStore {
 	}
 	users := k.Auth()
 	g.AuthEnabled, g.AuthRevision, g.Users, g.Roles = users.Enabled(), users.Revision(), users.Users(), users.Roles()
+	if r := k.Replication(); r.Version != 0 {
+		g.Replication = r
+	}
 	return g
 }
 
@@ -295,6 +299,9 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 	}
 	if want.Level >= state.FeatureLevelLeaseCheckpoints && !slices.ContainsFunc(want.Leases, func(l goldenLease) bool { return l.RemainingTTL > 0 }) {
 		t.Fatalf("no lease has a checkpoint: %+v", want.Leases)
+	}
+	if want.Level >= state.FeatureLevelReplicas && want.Keyspaces[0].Replication == nil {
+		t.Fatal("no keyspace has a replication state")
 	}
 	dir := filepath.Join(t.TempDir(), "data")
 	untar(t, packed, dir)

@@ -39,7 +39,7 @@ func (n *Node) readyKeyspaces() []keyspaceView {
 			all = append(all, n.raftGroups.KeyspaceHandle(k))
 		}
 	}
-	return all
+	return slices.DeleteFunc(all, func(k keyspaceView) bool { return k.Keyspace().KV().IsRetired() })
 }
 
 // keyspaceLogger returns a logger that includes the keyspace's name, unless it is the default keyspace.

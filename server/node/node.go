@@ -58,6 +58,7 @@ type Node struct {
 	raftTickerStartTime time.Time
 	peerTransport       *peer.Transport
 	servers             *listen.Servers
+	api                 *rpc.Server
 	// bootstrapIdentity is this member's identity in a newly bootstrapped cluster. It is set only on a first start.
 	bootstrapIdentity *discovery.MemberIdentity
 	seenPeers         seenPeers
@@ -140,7 +141,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	if errors.As(n.firstGroupDriver.Err(), &exitErr) {
 		return exitErr // Startup failed permanently, for example because this member has lost its data.
 	}
-	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount, n.checkForUnknownPeersAfterCatchUp} {
+	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount, n.checkForUnknownPeersAfterCatchUp, n.api.RunReplicas} {
 		n.backgroundWG.Go(func() { run(background) })
 	}
 	return nil
@@ -282,6 +283,9 @@ func (n *Node) shutDown(ctx context.Context) error {
 	n.backgroundWG.Wait()
 	if n.servers != nil {
 		n.servers.Close()
+	}
+	if n.api != nil {
+		n.api.Close()
 	}
 	if n.peerTransport != nil {
 		n.peerTransport.Close()

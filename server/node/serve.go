@@ -23,6 +23,7 @@ func (n *Node) startServers(t listen.TLSConfigs, waitReady func()) error {
 	if err != nil {
 		return err
 	}
+	n.api = api
 	peers := http.NewServeMux()
 	n.peerTransport.RegisterRoutes(peers)
 	peers.HandleFunc("GET "+peer.PathMembers, n.serveMemberList)
@@ -53,6 +54,7 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 		MinLeaseTTLSeconds:      n.cfg.MinLeaseTTLSeconds(),
 		LeaderLossTimeout:       3 * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond,
 		SnapshotUploadDir:       n.dataDir.TmpPath(),
+		CheckFreeSpace:          n.resourceBudgets.CheckFreeSpace,
 		ClusterStartUnixMillis:  n.dataDir.Metadata().ClusterStartUnixMillis,
 		MemberSettingsSummary:   n.cfg.ResourceSettingsJSON(),
 		MetricsRegistry:         n.metrics.Registry,

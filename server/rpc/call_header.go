@@ -21,6 +21,8 @@ type callMetadata struct {
 	// is set.
 	keyspaceName     string
 	isTenantKeyspace bool
+	// hasKeyspaceHeader is set if metastorepb.KeyspaceHeader selects the keyspace.
+	hasKeyspaceHeader bool
 	// routeErr is not nil if the RPC cannot be routed to a keyspace, and is then returned to the client.
 	routeErr error
 	// requestCounter counts requests for the client's API version. It is nil if that version is invalid.
@@ -35,6 +37,9 @@ type callMetadata struct {
 func (s *Server) parseCallMetadata(ctx context.Context, method, kind string) *callMetadata {
 	h := &callMetadata{methodMetrics: s.grpcMetrics.ForMethod(method)}
 	h.keyspaceName, h.isTenantKeyspace, h.routeErr = s.keyspaceRouter.keyspaceName(ctx)
+	if s.keyspaceRouter != nil {
+		h.routeByKeyspaceHeader(ctx)
+	}
 	if version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(version) == 0 || utf8.ValidString(version[0]) {
 		h.requestCounter = s.requestMetrics.RequestCounter(kind, version)
 	}

@@ -21,6 +21,9 @@ import (
 // checkClientCert closes the connection so that the client reconnects. started must be true if the RPC may
 // already have had an effect, which keeps the client from retrying it automatically.
 func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
+	if hasKeyspaceHeader(ctx) {
+		return a.keyspaceRouter.defaultServer.authorizeAdmin(ctx)
+	}
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return a.accessPolicy().CheckClientCertificate(nil)

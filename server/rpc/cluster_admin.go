@@ -43,7 +43,7 @@ func (s *Server) requiresAdminCA(ctx context.Context) bool {
 		return false
 	}
 	method, _ := grpc.Method(ctx)
-	return strings.HasPrefix(method, adminMethodPrefix) || method == pb.Auth_AuthEnable_FullMethodName
+	return strings.HasPrefix(method, adminMethodPrefix) || method == pb.Auth_AuthEnable_FullMethodName || hasKeyspaceHeader(ctx)
 }
 
 // identifyClusterAdmin returns the identity under which a cluster administrator's RPC runs. A caller with an

@@ -3,12 +3,14 @@ package rpc
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"net/http"
 	"strings"
 
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/mvcc"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -35,7 +37,7 @@ func (m httpMemberAdapter) ProbeRead(ctx context.Context, serializable bool) err
 		return err
 	}
 	_, err = k.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true, Limit: 1})
-	if err != nil {
+	if err != nil && !errors.Is(err, mvcc.ErrRetired) { // a member stays healthy while a replica loads a snapshot
 		return rpcerr.ToGRPC(err)
 	}
 	return nil

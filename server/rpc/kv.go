@@ -81,7 +81,7 @@ func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func
 		s.storeMetrics.rangeCount.Add(1)
 		s.requestMetrics.ObserveRequest("Range", took, err)
 	}()
-	m, err := s.keyspaceForRead(ctx, r.Serializable)
+	m, err := s.keyspaceForKeyRead(ctx, r.Serializable)
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +183,7 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 		return nil, err
 	}
 	defer func(begin time.Time) { s.requestMetrics.ObserveRequest("ReadonlyTxn", time.Since(begin), err) }(time.Now())
-	m, err := s.keyspaceForRead(ctx, allRangesSerializable(r))
+	m, err := s.keyspaceForKeyRead(ctx, allRangesSerializable(r))
 	if err != nil {
 		return nil, err
 	}

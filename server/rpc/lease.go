@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"time"
 
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/rpcerr"
@@ -143,11 +144,17 @@ func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKe
 	resp.Header.Revision, resp.ID = s.backend.Keyspace().KV().Rev(), id
 	s.fillResponseHeader(resp.Header)
 	var renewed bool
-	if resp.TTL, renewed = s.backend.TryRenewLease(lease.ID(id)); renewed {
-		return nil
+	if s.backend.Keyspace().Replication().IsWritable() {
+		if resp.TTL, renewed = s.backend.TryRenewLease(lease.ID(id)); renewed {
+			return nil
+		}
 	}
 	if !mayBlock {
 		return errWouldBlock
+	}
+	if r, forwarded, err := forwardToSource[*pb.LeaseKeepAliveResponse](ctx, s.Server, &pb.LeaseKeepAliveRequest{ID: id}); forwarded {
+		resp.TTL = r.GetTTL()
+		return err
 	}
 	if resp.TTL, err = s.backend.RenewLease(ctx, lease.ID(id)); err != nil && !errors.Is(err, lease.ErrNotFound) {
 		return rpcerr.ToGRPC(err)
@@ -183,7 +190,7 @@ func newLeaseKeysLookup(m *state.Keyspace) auth.LeaseKeysFunc {
 }
 
 func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	m, err := s.keyspaceForRead(ctx, false)
+	m, err := s.keyspaceForLeaseRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -195,12 +202,18 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if err != nil {
 		return nil, err
 	}
+	if resp, forwarded, err := forwardToSource[*pb.LeaseTimeToLiveResponse](ctx, s.Server, r); forwarded {
+		return resp, err
+	}
 	resp := &pb.LeaseTimeToLiveResponse{Header: s.newResponseHeaderAt(m.KV().Rev()), ID: r.ID}
 	granted, ok := m.Leases().Lookup(lease.ID(r.ID))
 	if !ok {
 		return s.leaseNotFoundResponse(ctx, r.ID)
 	}
 	remaining, err := s.backend.LeaseRemaining(ctx, lease.ID(r.ID))
+	if errors.Is(err, state.ErrFenced) { // the lease does not expire
+		remaining, err = time.Duration(granted.TTLSeconds)*time.Second, nil
+	}
 	if errors.Is(err, lease.ErrNotFound) {
 		return s.leaseNotFoundResponse(ctx, r.ID)
 	}
@@ -226,8 +239,8 @@ func (s *leaseServer) leaseNotFoundResponse(ctx context.Context, id int64) (*pb.
 	return &pb.LeaseTimeToLiveResponse{Header: s.newResponseHeaderAt(m.KV().Rev()), ID: id, TTL: -1}, nil
 }
 
-func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	m, err := s.keyspaceForRead(ctx, false)
+func (s *leaseServer) LeaseLeases(ctx context.Context, r *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	m, err := s.keyspaceForLeaseRead(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -235,6 +248,9 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	authz, err := s.authorize(ctx, newLeasePermissionCheck(m, ids...))
 	if err != nil {
 		return nil, err
+	}
+	if resp, forwarded, err := forwardToSource[*pb.LeaseLeasesResponse](ctx, s.Server, r); forwarded {
+		return resp, err
 	}
 	resp := &pb.LeaseLeasesResponse{Header: s.newResponseHeaderAt(m.KV().Rev())}
 	for _, id := range ids {

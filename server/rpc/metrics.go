@@ -96,6 +96,7 @@ func (m *storeMetricsCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	if m.server.keyspaceRouter != nil {
 		m.collectKeyspaceMetrics(gauge, ch)
+		m.collectReplicaMetrics(gauge)
 	}
 	gauge(descBuildInfo, 1, Version)
 	gauge(descGoVersion, 1, runtime.Version())

@@ -60,6 +60,8 @@ type Options struct {
 	// SnapshotUploadDir holds uploaded snapshots during their import. The default is the system's temporary
 	// directory.
 	SnapshotUploadDir string
+	// CheckFreeSpace returns an error unless that directory's volume has space for more bytes. It may be nil.
+	CheckFreeSpace func(bytes int64) error
 	// ClusterStartUnixMillis is when the cluster first started after it was created, restored or forced into
 	// a new cluster, or 0 if unknown. The change feed reports it as ChangesResponse.DataSince.
 	ClusterStartUnixMillis int64

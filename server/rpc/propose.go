@@ -47,6 +47,14 @@ func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind sta
 		}
 		return nil, err
 	}
+	if kind.ChangesKeysOrLeases() && s.isReplica() {
+		if resp, forwarded, err := s.forwardWrite(ctx, identity, r); forwarded {
+			if !c.isSuspended() {
+				s.requestMetrics.ObserveProposal(kind, time.Since(begin), err)
+			}
+			return resp, err
+		}
+	}
 	if c.isInline() {
 		if c.request != r {
 			return nil, c.suspend(needsGoroutine)

@@ -11,6 +11,7 @@ import (
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/replication"
 	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -62,6 +63,8 @@ type Server struct {
 	// keyspaceRouter routes RPCs to tenant keyspaces. It is set only on the default keyspace's Server, and
 	// only if tenant keyspaces are enabled.
 	keyspaceRouter *keyspaceRouter
+	// replicas is shared by all keyspaces. It is nil if tenant keyspaces are disabled.
+	replicas *replication.Manager
 	// tenantAPI is the tenant that this Server belongs to, or nil for the default keyspace.
 	tenantAPI *tenantAPI
 }
@@ -93,6 +96,7 @@ func New(b Backend, o Options) (*Server, error) {
 	}
 	if s.opts.Keyspaces != nil {
 		s.keyspaceRouter = newKeyspaceRouter(s)
+		s.replicas = replication.New(replication.Options{Options: s.adminOptions(), LeaderChanged: b.LeaderChanged, CheckFreeSpace: o.CheckFreeSpace, Logger: s.opts.Logger})
 	}
 	s.setHealthStatus(true, "")
 	return s, nil
@@ -131,6 +135,7 @@ func (s *Server) Register(g ServiceRegistrar) {
 	metastorepb.RegisterUpgradesServer(g, admin.NewUpgradesServer(s.adminOptions()))
 	if s.keyspaceRouter != nil {
 		metastorepb.RegisterKeyspacesServer(g, s.keyspaceRouter.keyspacesService)
+		metastorepb.RegisterReplicasServer(g, s.replicas.Service())
 		metastorepb.RegisterGroupsServer(g, admin.NewGroupsServer(s.adminOptions()))
 	}
 	s.grpcMetrics.AddServices(g.GetServiceInfo())
@@ -147,6 +152,7 @@ func (s *Server) registerKeyspaceServices(g grpc.ServiceRegistrar) {
 	v3lockpb.RegisterLockServer(g, &lockServer{Server: s})
 	v3electionpb.RegisterElectionServer(g, &electionServer{Server: s})
 	metastorepb.RegisterChangesServer(g, &changesServer{Server: s})
+	metastorepb.RegisterFencesServer(g, &fencesServer{Server: s})
 	healthpb.RegisterHealthServer(g, s.healthServer)
 }
 

@@ -9,6 +9,7 @@ import (
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/mvcc"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -65,6 +66,9 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 			return err
 		}
 		defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
+		if view.IsLoading {
+			return mvcc.ErrRetired
+		}
 		return s.streamSnapshotWithLimits(ctx, func(ctx context.Context, progress func()) error {
 			snapshot, err := etcdsnap.NewStreamer(ctx, view)
 			if err != nil {

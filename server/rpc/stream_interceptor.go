@@ -52,7 +52,11 @@ func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Str
 		if err := api.checkClientCert(ss.Context(), false); err != nil {
 			return err
 		}
-		s, ss = api.server, &tenantStream{ServerStream: ss, tenant: api}
+		stream := &tenantStream{ServerStream: ss, tenant: api}
+		if h.hasKeyspaceHeader {
+			stream.adminCtx = withIdentityCache(ss.Context())
+		}
+		s, ss = api.server, stream
 	}
 	if s.backend.Status().IsLearner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
 		return rpctypes.ErrGRPCNotSupportedForLearner

@@ -49,7 +49,7 @@ func newTenantAPI(base *Server, k *state.Keyspace) *tenantAPI {
 		backend: base.opts.Keyspaces.BackendFor(k), opts: base.opts, requestMetrics: base.requestMetrics, codec: base.codec, grpcMetrics: base.grpcMetrics, jwtClock: base.jwtClock,
 		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, 1), healthServer: base.healthServer, healthCheckMetrics: base.healthCheckMetrics,
 		hashLock: make(chan struct{}, 1), hashSemaphore: base.hashSemaphore, changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
-		requestMemoryBudget: base.requestMemoryBudget, responseMemoryBudget: base.responseMemoryBudget, passwordLimiter: base.passwordLimiter.newTenantLimiter(), tenantAPI: a,
+		requestMemoryBudget: base.requestMemoryBudget, responseMemoryBudget: base.responseMemoryBudget, passwordLimiter: base.passwordLimiter.newTenantLimiter(), tenantAPI: a, replicas: base.replicas,
 	}
 	s.storeMetrics, s.leaderLossMonitor, s.readBatcher.server = &storeMetricsCollector{server: s}, leaderLossMonitor{backend: s.backend, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
 	a.server = s
@@ -134,7 +134,7 @@ func (c *unaryCall) routeToKeyspace() error {
 // admitCall checks the client certificate of an RPC and reserves its rate limit tokens.
 func (a *tenantAPI) admitCall(c *unaryCall) error {
 	r := a.accessPolicy()
-	if r != c.metadata.policyAtLastCertCheck.Load() {
+	if r != c.metadata.policyAtLastCertCheck.Load() || c.metadata.hasKeyspaceHeader {
 		if err := a.checkClientCert(c, false); err != nil {
 			return err
 		}
@@ -182,10 +182,15 @@ type tenantStream struct {
 	// policyAtLastCertCheck is the keyspace's access policy at the time the client's certificate was last
 	// accepted. The certificate is checked again only after the policy changes.
 	policyAtLastCertCheck atomic.Pointer[access.Policy]
+	// adminCtx is set if the stream has metastorepb.KeyspaceHeader, and caches the administrator's identity.
+	adminCtx context.Context
 }
 
 // recheckClientCert verifies the client's certificate again if the access policy has changed.
 func (s *tenantStream) recheckClientCert() error {
+	if s.adminCtx != nil {
+		return s.tenant.checkClientCert(s.adminCtx, true)
+	}
 	r := s.tenant.accessPolicy()
 	if r == s.policyAtLastCertCheck.Load() {
 		return nil

@@ -73,8 +73,15 @@ func memberMetrics(t *testing.T) (member, keyspace metricSet) {
 	defer cancel()
 	address := startMember(ctx, t, "keyspaces.test")
 
-	// Some series exist only if there is a keyspace or an alarm.
-	if _, err := metastorepb.NewKeyspacesClient(dial(t, address, address)).Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: "a"}); err != nil {
+	// Some series exist only if there is a keyspace, a replica or an alarm.
+	conn := dial(t, address, address)
+	for _, name := range []string{"a", "replica"} {
+		if _, err := metastorepb.NewKeyspacesClient(conn).Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	source := &metastorepb.ReplicaSource{Endpoints: []string{address}, Keyspace: "a"}
+	if _, err := metastorepb.NewReplicasClient(conn).Start(ctx, &metastorepb.ReplicaStartRequest{Keyspace: "replica", Source: source}); err != nil {
 		t.Fatal(err)
 	}
 	for _, host := range []string{keyspaceHost, address} {

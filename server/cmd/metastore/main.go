@@ -2,7 +2,7 @@
 //
 // Without a subcommand, it runs a member, and accepts etcd's flags (see package serverflags). The subcommands
 // cover etcd's other binaries (ctl for etcdctl, snapshot for etcdutl, grpc-proxy and gateway) and MetaStore's
-// own features (backup, keyspace, group, upgrade, check, dashboard and bench), so that a container image
+// own features (backup, keyspace, replica, group, upgrade, check, dashboard and bench), so that a container image
 // needs only one binary. This package parses arguments and formats output; the work is done in the packages
 // that it calls. Exit codes are defined in package exit.
 package main
@@ -99,7 +99,7 @@ func newRootCommand() *cobra.Command {
 			"metastore ctl for etcdctl commands", args[0]))
 	}
 	f.Register(root.Flags())
-	root.AddCommand(newCtlCommand(), newSnapshotCommand(), newBackupCommand(), newCheckCommand(), newUpgradeCommand(), newKeyspaceCommand(), newGroupCommand(), newDashboardCommand(), newGRPCProxyCommand(), newGatewayCommand(), newBenchCommand(), &cobra.Command{
+	root.AddCommand(newCtlCommand(), newSnapshotCommand(), newBackupCommand(), newCheckCommand(), newUpgradeCommand(), newKeyspaceCommand(), newReplicaCommand(), newGroupCommand(), newDashboardCommand(), newGRPCProxyCommand(), newGatewayCommand(), newBenchCommand(), &cobra.Command{
 		Use: "version", Short: "Print version information", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), versionText()) },
 	})

@@ -57,7 +57,7 @@ type peerCallResponse struct {
 // never change.
 var knownRemoteErrors = []error{
 	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrMemberIDExists, state.ErrMemberIDRemoved, state.ErrMemberNotFound,
-	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoSpaceForKeyspaceCopy,
+	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoSpaceForKeyspaceCopy, state.ErrFenced,
 	replica.ErrLearnerNotReady, replica.ErrUnhealthyCluster, replica.ErrNotEnoughStartedMembers,
 	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
 }

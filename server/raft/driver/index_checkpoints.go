@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/driver/retention"
+	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/pace"
 )
@@ -27,9 +28,9 @@ const (
 // indexCheckpointSchedule decides when to write index checkpoints, which speed up the restart after a crash. It is
 // owned by the flush goroutine.
 type indexCheckpointSchedule struct {
-	// lastCheckpointedStateMachine is the state machine whose index was last checkpointed, or nil if a new checkpoint
+	// lastCheckpointedStore is the store whose index was last checkpointed, or nil if a new checkpoint
 	// is due.
-	lastCheckpointedStateMachine *state.Machine
+	lastCheckpointedStore *mvcc.Store
 	// rowsWrittenAtCheckpoint and compactRevAtCheckpoint are the store's count of written rows and its
 	// compaction revision at the last checkpoint.
 	rowsWrittenAtCheckpoint, compactRevAtCheckpoint int64
@@ -56,8 +57,8 @@ func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.
 	if idle {
 		changed *= retention.IdleFlushDivisor
 	}
-	return keys >= minKeys && m.BackgroundWorkDone() && !now.Before(i.earliestNextCheckpointAt) &&
-		(m != i.lastCheckpointedStateMachine || kv.CompactRev() != i.compactRevAtCheckpoint || changed >= int64(keys/checkpointChangedRowsDivisor))
+	return keys >= minKeys && m.BackgroundWorkDone() && !kv.IsRetired() && !now.Before(i.earliestNextCheckpointAt) &&
+		(kv != i.lastCheckpointedStore || kv.CompactRev() != i.compactRevAtCheckpoint || changed >= int64(keys/checkpointChangedRowsDivisor))
 }
 
 // maybeWriteIndexCheckpoint is called before an engine flush, and writes an index checkpoint to a temporary
@@ -67,14 +68,14 @@ func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.
 func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushed bool)) {
 	begin := d.cfg.Runtime.Now()
 	if d.checkpointSchedule.checkpointDeletedForSnapshot.Swap(false) {
-		d.checkpointSchedule.lastCheckpointedStateMachine = nil
+		d.checkpointSchedule.lastCheckpointedStore = nil
 	}
 	spaceErr := d.cfg.Engines.RemoveCheckpointIfDiskFull()
 	if spaceErr != nil && !d.checkpointSchedule.wasOutOfSpace {
 		d.logCheckpointFailure(spaceErr)
 	}
 	if d.checkpointSchedule.wasOutOfSpace = spaceErr != nil; d.checkpointSchedule.wasOutOfSpace {
-		d.checkpointSchedule.lastCheckpointedStateMachine = nil // forget the removed index checkpoint, so that a new one is written once there is disk space
+		d.checkpointSchedule.lastCheckpointedStore = nil // forget the removed index checkpoint, so that a new one is written once there is disk space
 		return func(bool) {}
 	}
 	if d.logRetention.HasFlushWaiter() || !d.checkpointSchedule.isDue(m, d.cfg.MinKeysForIndexCheckpoint, begin, d.logRetention.IsIdle()) {
@@ -88,7 +89,8 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 	if current != m {
 		return func(bool) {}
 	}
-	changed, compactRev := m.KV().RowsWritten(), m.KV().CompactRev()
+	kv := m.KV()
+	changed, compactRev := kv.RowsWritten(), kv.CompactRev()
 	var err error
 	// If a compaction may have invalidated the previous checkpoint, remove it first, because the new one may
 	// need its space.
@@ -106,10 +108,10 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 		case errors.Is(err, state.ErrKeyHistoryTooLarge):
 			// One key has too many revisions for a checkpoint. Treat the checkpoint as written, because a retry
 			// is pointless until a compaction removes those revisions.
-			d.checkpointSchedule.lastCheckpointedStateMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
+			d.checkpointSchedule.lastCheckpointedStore, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = kv, changed, compactRev
 		case err != nil:
 		case flushed:
-			d.checkpointSchedule.lastCheckpointedStateMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
+			d.checkpointSchedule.lastCheckpointedStore, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = kv, changed, compactRev
 			err = checkpoint.Commit()
 		default:
 			err = checkpoint.Discard()

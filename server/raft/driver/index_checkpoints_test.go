@@ -122,7 +122,7 @@ func TestInvalidCheckpointIsRemoved(t *testing.T) {
 	d, flush := newDriverWithCheckpoints(t, fs)
 	failedImage := func() (hasImage bool) {
 		t.Helper()
-		d.checkpointSchedule.lastCheckpointedStateMachine = nil // make a new checkpoint due
+		d.checkpointSchedule.lastCheckpointedStore = nil // make a new checkpoint due
 		fs.FailSyncAfter(0)
 		return flush()
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/pace"
 )
@@ -208,7 +209,7 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	if m.sourceDriver == nil || m.targetDriver == nil {
 		return errGroupNotOpen
 	}
-	machine := m.sourceDriver.stateMachine.Load()
+	machine, keys := m.sourceDriver.stateMachine.Load(), m.source.KV()
 	if !m.targetDriver.isFirstGroup() {
 		if err := m.createTargetKeyspace(ctx); err != nil {
 			return err
@@ -229,6 +230,9 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	start := m.sourceDriver.cfg.Runtime.Now()
 	if m.sourceDriver.stateMachine.Load() != machine {
 		return errors.New("this member installed a Raft snapshot during the move, so the copy may have missed deletions")
+	}
+	if keys.IsRetired() {
+		return mvcc.ErrRetired
 	}
 	m.pacer = nil
 	if _, err := m.copyRevisions(ctx, copied, m.newChunkWriter(ctx)); err != nil {

@@ -80,7 +80,7 @@ func (d *Driver) handleLeaderChange() {
 
 // promoteLeaseRegistries makes this member, the leader, responsible for expiring the leases of every keyspace
 // in its group, like etcd's Lessor.Promote. It suspends expiry in keyspaces that are read-only because they
-// are being moved or deleted.
+// are being moved or deleted, or are replicas or fenced.
 func (d *Driver) promoteLeaseRegistries() {
 	m := d.stateMachine.Load()
 	d.leaderState.catalogChangeCount = m.CatalogChangeCount()
@@ -93,8 +93,8 @@ func (d *Driver) promoteLeaseRegistries() {
 		if !k.IsServable() {
 			continue
 		}
-		// Clients cannot renew the leases of a frozen keyspace, so the leases must not expire.
-		if k.Info().FrozenForTargetID != 0 {
+		// Clients cannot renew leases here, so the leases must not expire.
+		if k.Info().FrozenForTargetID != 0 || !k.Replication().IsWritable() {
 			k.Leases().Demote()
 			continue
 		}

@@ -92,6 +92,9 @@ func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseR
 	if k == nil || !k.IsServable() || k.Info().FrozenForTargetID != 0 {
 		return peerCallResponse{}, state.ErrKeyspaceNotFound
 	}
+	if k.Replication().IsFenced() {
+		return peerCallResponse{}, state.ErrFenced
+	}
 	if kind == peerCallLeaseRenew || kind == peerCallKeyspaceLeaseRenew {
 		ttl, err := k.Leases().Renew(r.LeaseID, d.leaseClockNow())
 		return peerCallResponse{LeaseTTLMillis: ttl * 1000}, err

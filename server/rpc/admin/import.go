@@ -178,6 +178,9 @@ func (s *KeyspacesServer) createImportTarget(ctx context.Context, r *metastorepb
 	if s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return nil, errFeatureNeedsUpgrade("restoring a keyspace in place")
 	}
+	if k := s.opts.Catalog.FindKeyspace(r.Name); k != nil && !k.Replication().IsWritable() {
+		return nil, status.Errorf(codes.FailedPrecondition, "keyspace %q cannot be restored, because it is a replica or is fenced", r.Name)
+	}
 	identity, err := s.importIdentity(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
@@ -200,12 +203,7 @@ func errFeatureNeedsUpgrade(what string) error {
 // spoolUploadToFile writes the uploaded snapshot to a temporary file. It enforces the quota during the upload, because
 // the volume must also hold the imported data.
 func (s *KeyspacesServer) spoolUploadToFile(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
-	if s.opts.SnapshotUploadDir != "" {
-		if err := os.MkdirAll(s.opts.SnapshotUploadDir, 0o700); err != nil {
-			return "", rpcerr.ToGRPC(err)
-		}
-	}
-	f, err := os.CreateTemp(s.opts.SnapshotUploadDir, "import-*.db")
+	f, err := s.opts.CreateSnapshotFile()
 	if err != nil {
 		return "", rpcerr.ToGRPC(err)
 	}

@@ -275,6 +275,7 @@ func (s *KeyspacesServer) keyspaceToProto(k *state.Keyspace) *metastorepb.Keyspa
 		return out
 	}
 	api := s.opts.DefaultServer.TenantServerFor(k)
+	out.Importing = k.KV().IsRetired() // a replica is loading a snapshot
 	out.QuotaBytes = api.QuotaBytes()
 	out.Revision, out.CompactRevision, out.SizeBytes = k.KV().Rev(), k.KV().CompactRev(), k.Size().UsedBytes
 	if all, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true}); err == nil {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"os"
 	"time"
 
 	"metastore.io/metastore/server/raft/replica"
@@ -26,6 +27,16 @@ type Options struct {
 	// SnapshotUploadDir holds uploaded snapshots during their import. If it is empty, the system's temporary
 	// directory is used.
 	SnapshotUploadDir string
+}
+
+// CreateSnapshotFile creates a temporary file in SnapshotUploadDir.
+func (o *Options) CreateSnapshotFile() (*os.File, error) {
+	if o.SnapshotUploadDir != "" {
+		if err := os.MkdirAll(o.SnapshotUploadDir, 0o700); err != nil {
+			return nil, err
+		}
+	}
+	return os.CreateTemp(o.SnapshotUploadDir, "import-*.db")
 }
 
 // DefaultKeyspaceServer is the API server of the default keyspace, which hosts the services. It is safe for concurrent

@@ -49,11 +49,11 @@ const (
 	// every keyspaceBusyRetryInterval for up to keyspaceBusyTimeout. The timeout exceeds the five minutes
 	// after which the cluster aborts the restore of a member that has stopped.
 	keyspaceBusyTimeout, keyspaceBusyRetryInterval = 6 * time.Minute, time.Second
-	// maxSnapshotRevision is the highest revision that a snapshot may have when a tenant restores it. Normal
+	// MaxTenantRevision is the highest revision that a snapshot may have when a tenant restores it. Normal
 	// use would take nine years at a million writes per second to reach it. The limit is far below the
 	// largest int64 because one tenant's revision affects the others: after a cluster restore, new keyspaces
 	// start above the revisions of all existing ones.
-	maxSnapshotRevision = 1 << 48
+	MaxTenantRevision = 1 << 48
 )
 
 var errTemporarilyNoSpace = status.Error(codes.Unavailable, metastorepb.NoRoomNow)
@@ -151,10 +151,10 @@ func (r *tenantRestore) checkSnapshotLimits(ctx context.Context, file *etcdsnap.
 	return r.checkSnapshotRevision(ctx, d.Revision)
 }
 
-// checkSnapshotRevision rejects a snapshot that would raise the keyspace's revision above maxSnapshotRevision. A
+// checkSnapshotRevision rejects a snapshot that would raise the keyspace's revision above MaxTenantRevision. A
 // keyspace that is already above that limit can still restore its own backups.
 func (r *tenantRestore) checkSnapshotRevision(ctx context.Context, rev int64) error {
-	if rev <= maxSnapshotRevision {
+	if rev <= MaxTenantRevision {
 		return nil
 	}
 	b := r.tenant.Backend()
@@ -163,7 +163,7 @@ func (r *tenantRestore) checkSnapshotRevision(ctx context.Context, rev int64) er
 	if err := b.ReadBarrier(ctx); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
-	if limit := max(maxSnapshotRevision, b.Keyspace().KV().Rev()); rev > limit {
+	if limit := max(MaxTenantRevision, b.Keyspace().KV().Rev()); rev > limit {
 		return status.Errorf(codes.InvalidArgument, "the snapshot's revision %d exceeds the maximum of %d", rev, limit)
 	}
 	return nil

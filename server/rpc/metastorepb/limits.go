@@ -16,3 +16,7 @@ const MaxClientCABytes = 64 << 10
 func WithLargeResponses() grpc.DialOption {
 	return grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))
 }
+
+// KeyspaceHeader is the gRPC metadata key with which a cluster administrator addresses any keyspace through the
+// endpoints of the default keyspace, as that keyspace's root user.
+const KeyspaceHeader = "metastore-keyspace"

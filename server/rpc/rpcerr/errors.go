@@ -24,6 +24,10 @@ var grpcErrorTranslations = []struct{ internalErr, grpcErr error }{
 	{state.ErrKeyNotFound, rpctypes.ErrGRPCKeyNotFound},
 	{state.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{state.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
+	// Replicas recognize a fenced source by the text of this error.
+	{state.ErrFenced, status.Error(codes.FailedPrecondition, state.ErrFenced.Error())},
+	{state.ErrReplica, status.Error(codes.FailedPrecondition, state.ErrReplica.Error())},
+	{mvcc.ErrRetired, status.Error(codes.Unavailable, mvcc.ErrRetired.Error())},
 	{mvcc.ErrCompacted, rpctypes.ErrGRPCCompacted},
 	{mvcc.ErrFutureRev, rpctypes.ErrGRPCFutureRev},
 

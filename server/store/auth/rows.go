@@ -96,13 +96,37 @@ func Open(r engine.Reader, prefix engine.KeyPrefix) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read users and roles: %w", err)
 	}
+	s.buildKeyRanges()
+	return s, nil
+}
+
+// Replace returns a State with the users and roles of another store, and adds the changed rows to b. On error, b
+// is unchanged.
+func (s *State) Replace(b *engine.Batch, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) (*State, error) {
+	// Decode the new rows, so that the result is exactly what Open returns after a restart.
+	next, rows, prefixLen := newState(s.prefix), engine.NewBatch(), len(rowKey(s.prefix, "", ""))
+	ImportUsersAndRoles(rows, s.prefix, enabled, revision, users, roles)
+	if err := rows.ForEachOp(func(op engine.Op) error { return next.decodeRow(op.Key[prefixLen:], bytes.Clone(op.Value)) }); err != nil {
+		return nil, err
+	}
+	next.buildKeyRanges()
+	for _, name := range s.UserNames() {
+		b.Delete(engine.MetaSpace, rowKey(s.prefix, userRowPrefix, name))
+	}
+	for _, name := range s.RoleNames() {
+		b.Delete(engine.MetaSpace, rowKey(s.prefix, roleRowPrefix, name))
+	}
+	ImportUsersAndRoles(b, s.prefix, enabled, revision, users, roles)
+	return next, nil
+}
+
+func (s *State) buildKeyRanges() {
 	for name, r := range s.rolesByName {
 		s.keyRangesByRole[name] = newRoleKeyRanges(r)
 	}
 	for name, u := range s.usersByName {
 		s.keyRangesByUser[name] = mergeUserKeyRanges(u, s.keyRangesByRole)
 	}
-	return s, nil
 }
 
 // decodeRow decodes a stored user, role or auth status row and adds it to the State. It may retain value.

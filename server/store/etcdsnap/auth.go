@@ -50,25 +50,33 @@ func encodeAuthRows(isEnabled bool, revision uint64, users []*authpb.User, roles
 
 // copyAuth adds the snapshot file's users, roles and authentication status to the importer's write batch.
 func (c *engineImporter) copyAuth(tx *bbolt.Tx) error {
+	if tx.Bucket(authBucketName) == nil {
+		return nil
+	}
+	var d KeyspaceData
+	if err := d.readAuth(tx); err != nil {
+		return err
+	}
+	auth.ImportUsersAndRoles(c.batch, c.keyPrefix, d.AuthEnabled, d.AuthRevision, d.Users, d.Roles)
+	return nil
+}
+
+func (p *KeyspaceData) readAuth(tx *bbolt.Tx) (err error) {
 	b := tx.Bucket(authBucketName)
 	if b == nil {
 		return nil
 	}
 	v := b.Get(authEnabledKey)
-	enabled := len(v) == 1 && v[0] == 1
-	var revision uint64
+	p.AuthEnabled = len(v) == 1 && v[0] == 1
 	if v = b.Get(authRevisionKey); len(v) == 8 {
-		revision = binary.BigEndian.Uint64(v)
+		p.AuthRevision = binary.BigEndian.Uint64(v)
 	}
-	users, err := readUsers(tx)
-	if err != nil {
+	if p.Users, err = readUsers(tx); err != nil {
 		return err
 	}
-	roles, err := readUsersOrRoles(tx.Bucket(authRolesBucketName), func() *authpb.Role { return &authpb.Role{} })
-	if err != nil {
+	if p.Roles, err = readUsersOrRoles(tx.Bucket(authRolesBucketName), func() *authpb.Role { return &authpb.Role{} }); err != nil {
 		return fmt.Errorf("role %w", err)
 	}
-	auth.ImportUsersAndRoles(c.batch, c.keyPrefix, enabled, revision, users, roles)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package etcdsnap
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"go.etcd.io/bbolt"
@@ -42,13 +43,33 @@ func (f *File) ExportRows(prefix engine.KeyPrefix, put func(revisions []mvcc.Row
 			return err
 		}
 		f.missingLeaseKeyCount = len(detach)
-		return exportKeys(tx, detach, put)
+		return exportKeys(tx, detach, exportChunkBytes, put)
+	})
+}
+
+// ReadLeasesAndAuth returns the snapshot's leases, users and roles.
+func (f *File) ReadLeasesAndAuth() (d KeyspaceData, err error) {
+	err = f.withReadTx(func(tx *bbolt.Tx) error {
+		return errors.Join(d.readAuth(tx), f.forEachBucketRow(tx, leaseBucketName, func(k, v []byte) error {
+			l, err := parseLease(k, v)
+			d.Leases = append(d.Leases, l)
+			return err
+		}))
+	})
+	return d, err
+}
+
+// ExportRevisions passes the snapshot's key revisions to put, unchanged and in order, in chunks of about
+// chunkBytes. put must not retain the rows.
+func (f *File) ExportRevisions(chunkBytes int, put func([]mvcc.Row) error) error {
+	return f.withReadTx(func(tx *bbolt.Tx) error {
+		return exportKeys(tx, nil, chunkBytes, func(rows []mvcc.Row, _ *engine.Batch) error { return put(rows) })
 	})
 }
 
 // exportKeys passes all rows of etcd's key bucket to put, in chunks. It clears the lease ID of each row whose
 // bucket key is in detach.
-func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engine.Batch) error) error {
+func exportKeys(tx *bbolt.Tx, detach map[string]bool, chunkBytes int, put func([]mvcc.Row, *engine.Batch) error) error {
 	var part []mvcc.Row
 	size, none := 0, engine.NewBatch()
 	err := tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {
@@ -59,7 +80,7 @@ func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engi
 			}
 		}
 		part = append(part, mvcc.Row{Key: k, Value: v})
-		if size += len(k) + len(v); size < exportChunkBytes {
+		if size += len(k) + len(v); size < chunkBytes {
 			return nil
 		}
 		err := put(part, none)

@@ -253,6 +253,14 @@ func (r *Registry) Grant(b *engine.Batch, id ID, ttlSeconds int64) error {
 	return nil
 }
 
+// Put adds a lease of a replica's source, or replaces its TTL and clears its checkpoint. The TTL is clamped to
+// the valid range. The registry must be promoted again before the lease can expire.
+func (r *Registry) Put(b *engine.Batch, id ID, ttlSeconds int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.add(Lease{ID: id, TTLSeconds: min(max(ttlSeconds, 1), MaxTTLSeconds)}).Lease.WriteToBatch(b, r.prefix)
+}
+
 // Revoke removes a lease from the registry and adds the deletion of its row to b. It returns the attached
 // keys, which the caller must delete.
 func (r *Registry) Revoke(b *engine.Batch, id ID) (KeySet, error) {

@@ -29,6 +29,9 @@ func (s *Store) ScanChanges(from Revision, to int64, fn func(at Revision, row []
 			return err == nil && fn(at, row), err
 		})
 	}
+	if s.IsRetired() {
+		return 0, ErrRetired
+	}
 	if err != nil {
 		return 0, fmt.Errorf("scan revisions from %d: %w", from.Main, err)
 	}

@@ -83,6 +83,9 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) er
 		time.Sleep(time.Millisecond)
 	}
 	at := applied()
+	if s.IsRetired() {
+		return ErrRetired
+	}
 	m.Header.AppliedIndex, m.Header.AppliedTerm = at.Index, at.Term
 	return m.Finish()
 }
@@ -108,10 +111,14 @@ func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Read
 	if err != nil {
 		return nil, checkpointAt, err
 	}
+	loadedAt, err := readCompactionRev(e, prefix, loadedAtIndexKey)
+	if err != nil {
+		return nil, checkpointAt, err
+	}
 	checkpointAt = AppliedEntryID{h.AppliedIndex, h.AppliedTerm}
 	isLater := checkpointAt.Index > applied.Index || checkpointAt.Index == applied.Index && checkpointAt.Term != applied.Term
 	// A compaction beyond the checkpoint may have removed the tombstone of a key that is live in it.
-	if h.KeyspacePrefix != uint32(prefix) || isLater || c.FinishedRev < h.CompactRevision || c.ScheduledRev > h.Revision {
+	if h.KeyspacePrefix != uint32(prefix) || isLater || int64(h.AppliedIndex) < loadedAt || c.FinishedRev < h.CompactRevision || c.ScheduledRev > h.Revision {
 		return nil, checkpointAt, fmt.Errorf("%w: the checkpoint was written for key prefix %d at Raft index %d, term %d, revision %d, compact revision %d",
 			ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.Revision, h.CompactRevision)
 	}

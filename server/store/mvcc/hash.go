@@ -77,6 +77,9 @@ func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compa
 		if done, err = h.hashRows(rowsPerHashStep); err == nil && !done {
 			err = pause()
 		}
+		if s.IsRetired() {
+			err = ErrRetired
+		}
 		if err != nil {
 			return 0, h.compactRev, currentRev, err
 		}

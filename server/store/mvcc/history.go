@@ -31,6 +31,9 @@ const NoRevisionSizeLimit = math.MaxInt
 // It returns ErrCompacted if from is below the compact revision. The compact revision itself can be read, as
 // in etcd.
 func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error) {
+	if s.IsRetired() {
+		return from, ErrRetired
+	}
 	to = min(to, s.Rev())
 	if from < s.CompactRev() {
 		return from, ErrCompacted
@@ -49,6 +52,9 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter History
 	var evs []*mvccpb.Event
 	if err = h.readRows(from); err == nil {
 		evs, err = h.decodeEvents()
+	}
+	if s.IsRetired() {
+		return from, ErrRetired
 	}
 	// Check whether a compaction ran during the scan. A compaction raises the compact revision before it
 	// removes any row, so if the start revision is still not compacted, the scan missed nothing.

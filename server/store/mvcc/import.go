@@ -21,9 +21,15 @@ type Importer struct {
 	lastImportedRev keyindex.Revision
 }
 
-// NewImporter returns an Importer that resumes after the rows already in the engine.
+// NewImporter returns an Importer that resumes after the rows already in the engine. The store is like one from
+// OpenShared, or from Open if m is nil.
 func NewImporter(e engine.Engine, prefix engine.KeyPrefix, m *WriterMemory) (*Importer, error) {
-	f := &Importer{store: newSharedStore(e, prefix, CompactionState{ScheduledRev: neverCompactedRev, FinishedRev: neverCompactedRev}, m)}
+	f, c := &Importer{}, CompactionState{ScheduledRev: neverCompactedRev, FinishedRev: neverCompactedRev}
+	if m == nil {
+		f.store = newStore(e, prefix, c, keyindex.New(), new(WriterMemory))
+	} else {
+		f.store = newSharedStore(e, prefix, c, m)
+	}
 	var err error
 	if f.lastImportedRev, err = f.store.rebuildIndex(maxStartupSortBytes); err != nil {
 		return nil, fmt.Errorf("rebuild the key index for prefix %d: %w", prefix, err)

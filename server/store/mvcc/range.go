@@ -31,11 +31,18 @@ func (s *Store) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	rev, err := v.resolveRevision(o.Rev)
 	if err != nil {
 		s.mu.RUnlock()
-		return RangeResult{Rev: v.currentRev}, err
+		return s.failIfRetired(RangeResult{Rev: v.currentRev}, err)
 	}
 	p := s.pinReader()
 	defer p.unpin()
-	return v.read(key, end, rev, o)
+	return s.failIfRetired(v.read(key, end, rev, o))
+}
+
+func (s *Store) failIfRetired(res RangeResult, err error) (RangeResult, error) {
+	if s.IsRetired() {
+		return RangeResult{}, ErrRetired
+	}
+	return res, err
 }
 
 // readView is the state that a read sees: either what is visible to clients, or that plus the uncommitted

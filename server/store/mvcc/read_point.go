@@ -31,5 +31,5 @@ func (m ReadPoint) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 		return RangeResult{}, ErrCompacted
 	}
 	defer s.pinReader().unpin()
-	return v.read(key, end, rev, o)
+	return s.failIfRetired(v.read(key, end, rev, o))
 }

@@ -19,6 +19,8 @@ type Store struct {
 	rowCache *rowCache
 	// countCache caches the key counts of paginated lists.
 	countCache countCache
+	// retired is set by Retire.
+	retired atomic.Bool
 	// sharesEngine is set if this is one of many stores in the engine; see OpenShared.
 	sharesEngine bool
 

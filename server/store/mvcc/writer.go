@@ -124,6 +124,9 @@ func (w *Writer) BeginCommand() {
 // Rev returns the revision before the current command's changes.
 func (w *Writer) Rev() int64 { return w.rev }
 
+// CompactRev returns the compact revision after the batch's commands so far.
+func (w *Writer) CompactRev() int64 { return w.compactRev }
+
 // MaxPrefetchKeys is the maximum number of keys for one Prefetch call.
 const MaxPrefetchKeys = keyindex.MaxPrefetchKeys
 

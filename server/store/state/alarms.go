@@ -68,7 +68,7 @@ func (l alarmList) checkCommandAllowed(addsData bool) error {
 }
 
 // HasAlarm reports whether any member has raised an alarm of type t.
-func (k *Keyspace) HasAlarm(t pb.AlarmType) bool { return k.authAndAlarms.Load().alarms.hasType(t) }
+func (k *Keyspace) HasAlarm(t pb.AlarmType) bool { return k.metadata.Load().alarms.hasType(t) }
 
 // IsOutOfSpace reports whether requests that add data are rejected. That is the case if this keyspace has the
 // NOSPACE alarm, or if the default keyspace has it, which means that a member is out of space.
@@ -79,7 +79,7 @@ func (k *Keyspace) IsOutOfSpace() bool {
 // CheckAlarms returns the error with which an active alarm would reject the request, or nil.
 func (k *Keyspace) CheckAlarms(r proto.Message) error {
 	adds := AddsData(r)
-	if err := k.authAndAlarms.Load().alarms.checkCommandAllowed(adds); err != nil || !adds || !k.hasNoSpaceAlarm.Load() {
+	if err := k.metadata.Load().alarms.checkCommandAllowed(adds); err != nil || !adds || !k.hasNoSpaceAlarm.Load() {
 		return err
 	}
 	return ErrNoSpace

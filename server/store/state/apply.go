@@ -48,7 +48,7 @@ func (m *Machine) Apply(entries []Entry) (ApplyResult, error) {
 		m.fatalErr = fmt.Errorf("apply after index %d: %w", m.published.Load().appliedIndex, err)
 		return ApplyResult{}, m.fatalErr
 	}
-	m.compactionDoneSignal.setPending(!m.kv.BackgroundWorkDone() || len(m.backgroundWorkQueue) > 0)
+	m.compactionDoneSignal.setPending(!m.KV().BackgroundWorkDone() || len(m.backgroundWorkQueue) > 0)
 	return out, nil
 }
 
@@ -72,19 +72,21 @@ func (m *Machine) checkEntries(entries []Entry) error {
 //
 // An entry must start a new batch in three cases:
 //
-//   - It finishes an import, which reads from the engine what earlier entries wrote.
+//   - It finishes an import, or starts or finishes a replica's load, which reads from the engine what earlier
+//     entries wrote.
 //   - It changes keyspace settings, which take effect before the batch is written.
 //   - It may undelete a keyspace; see applier.markKeyspaceUndeleted.
 //
 // An entry that changes users or roles must end its batch. Otherwise a user who has lost a role could read
-// keys that later entries wrote, because a batch's keys become visible before its auth changes.
+// keys that later entries wrote, because a batch's keys become visible before its auth changes. So must an entry
+// that discards a replica's rows, which the next one expects to be gone.
 func countBatchableEntries(entries []Entry) int {
 	for i := range entries {
 		begins, ends := false, false
 		for j := range entries[i].Commands {
 			kind := entries[i].Commands[j].Kind
 			begins = begins || kind.mustStartNewBatch()
-			ends = ends || kind.changesAuth()
+			ends = ends || kind.changesAuth() || kind == KindReplicaAuth || kind == KindReplicaDiscard
 		}
 		if begins && i > 0 {
 			return i
@@ -98,7 +100,8 @@ func countBatchableEntries(entries []Entry) int {
 
 func (k CommandKind) mustStartNewBatch() bool {
 	switch k {
-	case KindImportFinish, KindKeyspaceSetSettings, KindKeyspaceChangeSettings, KindKeyspaceUndelete, KindKeyspacePlace:
+	case KindImportFinish, KindKeyspaceSetSettings, KindKeyspaceChangeSettings, KindKeyspaceUndelete, KindKeyspacePlace,
+		KindReplicaDiscard, KindReplicaFinishLoad:
 		return true
 	}
 	return false
@@ -138,10 +141,11 @@ type applier struct {
 	kvWriter  *mvcc.Writer
 	// compactRev is the compact revision including this batch's compactions, which readers do not see yet.
 	compactRev int64
-	// authState and alarms include the changes of this batch, which readers do not see yet.
-	authState *auth.State
-	alarms    alarmList
-	tokens    *auth.SimpleTokenStore
+	// authState, alarms and replication include the changes of this batch, which readers do not see yet.
+	replication *Replication
+	authState   *auth.State
+	alarms      alarmList
+	tokens      *auth.SimpleTokenStore
 	// callerIdentity is the user who issued the current command.
 	callerIdentity auth.Identity
 
@@ -163,7 +167,7 @@ type applier struct {
 func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 	p := m.published.Load()
 	if len(entries) == 0 {
-		return ApplyResult{DefaultKeyspaceRev: m.kv.Rev()}, nil
+		return ApplyResult{DefaultKeyspaceRev: m.KV().Rev()}, nil
 	}
 	a := m.beginBatch(p, entries)
 	next := &publishedGroupState{}
@@ -194,7 +198,7 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 
 	for _, o := range a.keyspaceAppliers {
 		o.publishBatch()
-		o.keyspace.setRowBytes(o.keyspace.kv.RowBytes())
+		o.keyspace.setRowBytes(o.keyspace.KV().RowBytes())
 		if len(o.events) > 0 {
 			out.EventsByKeyspace = append(out.EventsByKeyspace, KeyspaceEvents{Keyspace: o.keyspace, Events: o.events})
 		}
@@ -238,10 +242,13 @@ func dropPrevValues(revs []RevisionEvents) {
 // publishBatch makes the batch's changes to the keyspace visible to readers.
 func (a *applier) publishBatch() {
 	a.kvWriter.Publish()
-	if was := a.keyspace.authAndAlarms.Load(); was.auth != a.authState || !slices.Equal(was.alarms, a.alarms) {
-		a.keyspace.setAuthAndAlarms(&authAndAlarms{auth: a.authState, alarms: a.alarms})
+	if was := a.keyspace.metadata.Load(); was.auth != a.authState || !slices.Equal(was.alarms, a.alarms) || was.replication != a.replication {
+		a.keyspace.setMetadata(&keyspaceMetadata{auth: a.authState, alarms: a.alarms, replication: a.replication})
+		if was.replication.IsWritable() != a.replication.IsWritable() {
+			a.machine.catalog.changeCount.Add(1) // the leader must stop or resume expiring the keyspace's leases
+		}
 	}
-	if a.keyspace.id != DefaultKeyspace && !a.keyspace.kv.BackgroundWorkDone() {
+	if a.keyspace.id != DefaultKeyspace && !a.keyspace.KV().BackgroundWorkDone() {
 		a.machine.queueBackgroundWork(a.keyspace)
 	}
 }
@@ -264,10 +271,10 @@ func (m *Machine) beginBatch(p *publishedGroupState, entries []Entry) *applier {
 
 // resetForBatch prepares the applier for a new batch. It keeps the preallocated put responses.
 func (a *applier) resetForBatch(s *batchState, k *Keyspace, skipPrevValues func(KeyspaceID) bool) {
-	current := k.authAndAlarms.Load()
+	current := k.metadata.Load()
 	*a = applier{
-		batchState: s, keyspace: k, keyPrefix: k.keyPrefix, leases: k.leases, kvWriter: k.kv.BeginBatch(s.engineBatch),
-		authState: current.auth, alarms: current.alarms, tokens: k.tokens, compactRev: k.kv.CompactRev(), currentRev: k.kv.Rev(),
+		batchState: s, keyspace: k, keyPrefix: k.keyPrefix, leases: k.leases, kvWriter: k.KV().BeginBatch(s.engineBatch),
+		authState: current.auth, alarms: current.alarms, replication: current.replication, tokens: k.tokens, compactRev: k.KV().CompactRev(), currentRev: k.KV().Rev(),
 		preallocatedPutResponses: a.preallocatedPutResponses,
 	}
 	if k.FeatureLevel() >= FeatureLevelLargeDeletes {
@@ -286,7 +293,7 @@ func (a *applier) applierForKeyspace(id KeyspaceID) *applier {
 		return a
 	}
 	k := a.machine.keyspacesByID[id]
-	if k == nil || k.kv == nil { // the keyspace is unknown, still importing, or stored in another Raft group
+	if k == nil || k.KV() == nil { // the keyspace is unknown, still importing, or stored in another Raft group
 		return nil
 	}
 	if i := k.applierIndex; i < len(a.keyspaceAppliers) && a.keyspaceAppliers[i].keyspace == k {
@@ -333,6 +340,7 @@ func isCommandError(err error) bool {
 		ErrKeyNotFound, ErrNoSpace, ErrCorrupt, ErrMalformedCommand,
 		ErrMemberIDRemoved, ErrMemberNotFound, ErrPeerURLExists, ErrMembersChanged,
 		ErrKeyspaceNotFound, ErrKeyspaceExists, ErrNameUsedByDeletedKeyspace, ErrInvalidKeyspaceName, ErrTooManyKeyspaces, ErrNotDefaultKeyspace,
+		ErrReplica, ErrFenced, ErrStaleReplication,
 		ErrKeyspaceMoving, ErrStalePlacement, ErrGroupExists, ErrGroupNotFound, ErrTooManyGroups, ErrLastVoter,
 		mvcc.ErrCompacted, mvcc.ErrFutureRev,
 		lease.ErrNotFound, lease.ErrExists, lease.ErrTTLTooLarge,
@@ -353,6 +361,9 @@ func (a *applier) applyCommand(c Command) (proto.Message, error) {
 	if a.keyspace.id != DefaultKeyspace && a.keyspace.Info().FrozenForTargetID != 0 {
 		return nil, ErrKeyspaceMoving
 	}
+	if err := a.replication.checkWritable(c.Kind); err != nil {
+		return nil, err
+	}
 	switch c.Kind {
 	case KindPut:
 		return a.applyPut(c.Body)
@@ -372,6 +383,10 @@ func (a *applier) applyCommand(c Command) (proto.Message, error) {
 		return a.applyLeaseCheckpoint(c.Body)
 	case KindAlarm:
 		return a.applyAlarm(c.Body)
+	case KindReplicationSet:
+		return a.applySetReplication(c.Body)
+	case KindReplicaChanges, KindReplicaAuth, KindReplicaDiscard, KindReplicaRows, KindReplicaFinishLoad:
+		return a.applyReplicaCommand(c)
 	case KindMemberPublish, KindMemberUpdate, KindClusterVersion, KindDowngrade, KindRaiseFeatureLevel,
 		KindKeyspaceCreate, KindKeyspaceSetSettings, KindKeyspaceChangeSettings, KindKeyspaceDelete, KindKeyspaceDeleteAtRev, KindImportRows, KindImportFinish,
 		KindKeyspaceSoftDelete, KindKeyspaceUndelete:

@@ -43,18 +43,18 @@ func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (mo
 // backgroundStep writes some tombstones of an unfinished large delete or, if there is none, removes some
 // compacted rows. done reports whether the keyspace has no such work left.
 func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (done bool, err error) {
-	if k.kv.HasPendingDeletes() {
-		err := k.kv.LargeDeleteStep(maxRows)
-		return k.kv.BackgroundWorkDone(), err
+	if k.KV().HasPendingDeletes() {
+		err := k.KV().LargeDeleteStep(maxRows)
+		return k.KV().BackgroundWorkDone(), err
 	}
 	if k.isCompactionDelayed() {
 		return false, nil
 	}
-	sweptTo := k.kv.OldestRetainedRev()
-	if done, err = k.kv.CompactStep(maxRows, offload); err != nil {
+	sweptTo := k.KV().OldestRetainedRev()
+	if done, err = k.KV().CompactStep(maxRows, offload); err != nil {
 		return false, fmt.Errorf("compact: %w", err)
 	}
-	if k.kv.OldestRetainedRev() != sweptTo {
+	if k.KV().OldestRetainedRev() != sweptTo {
 		k.compactionHolds.compactionDelayedSince = time.Time{}
 	}
 	return done, nil
@@ -63,7 +63,7 @@ func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (d
 // canRunBackgroundStep reports whether backgroundStep may be called. While PauseCompaction is in effect, it
 // may be called only to write the tombstones of a large delete.
 func (k *Keyspace) canRunBackgroundStep() bool {
-	return k.compactionPauseCount.Load() == 0 || k.kv.HasPendingDeletes()
+	return k.compactionPauseCount.Load() == 0 || k.KV().HasPendingDeletes()
 }
 
 // runNextKeyspaceBackgroundStep does one step of background work for the next keyspace in backgroundWorkQueue, round
@@ -81,15 +81,15 @@ func (m *Machine) runNextKeyspaceBackgroundStep(maxRows int, offload func(*Backg
 			m.queueBackgroundWork(k)
 			continue
 		}
-		before := k.kv.CompactionStats()
+		before := k.KV().CompactionStats()
 		done, err := k.backgroundStep(maxRows, offload)
 		if err != nil {
 			return fmt.Errorf("keyspace %q: %w", k.Info().Name, err)
 		}
-		after := k.kv.CompactionStats()
+		after := k.KV().CompactionStats()
 		m.compactionStats.FinishedCount += after.FinishedCount - before.FinishedCount
 		m.compactionStats.RemovedRowCount += after.RemovedRowCount - before.RemovedRowCount
-		k.setRowBytes(k.kv.RowBytes())
+		k.setRowBytes(k.KV().RowBytes())
 		if !done {
 			m.queueBackgroundWork(k)
 		}
@@ -172,6 +172,6 @@ func (m *Machine) startPurgeScan(offload func(*BackgroundScan)) {
 // CompactionStats returns the compaction totals of all keyspaces since Open. It must be called on the apply
 // goroutine.
 func (m *Machine) CompactionStats() CompactionStats {
-	s := CompactionStats(m.kv.CompactionStats())
+	s := CompactionStats(m.KV().CompactionStats())
 	return CompactionStats{FinishedCount: s.FinishedCount + m.compactionStats.FinishedCount, RemovedRowCount: s.RemovedRowCount + m.compactionStats.RemovedRowCount}
 }

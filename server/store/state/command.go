@@ -98,7 +98,15 @@ const (
 	// KindLeaseCheckpoint requires FeatureLevelLeaseCheckpoints.
 	KindLeaseCheckpoint CommandKind = 47 // see NewLeaseCheckpointCommand
 
-	maxCommandKind = KindLeaseCheckpoint
+	// The remaining kinds require FeatureLevelReplicas.
+	KindReplicationSet    CommandKind = 48 // see NewSetReplicationCommand
+	KindReplicaChanges    CommandKind = 49 // see NewReplicaChangesCommand
+	KindReplicaAuth       CommandKind = 50 // see NewReplicaAuthCommand
+	KindReplicaDiscard    CommandKind = 51 // see NewReplicaDiscardCommand
+	KindReplicaRows       CommandKind = 52 // see NewReplicaRowsCommand
+	KindReplicaFinishLoad CommandKind = 53 // see NewReplicaFinishLoadCommand
+
+	maxCommandKind = KindReplicaFinishLoad
 )
 
 // Command is one request to the state machine.
@@ -164,6 +172,9 @@ type RevisionEvents struct {
 	// LargeDeletes lists the revision's deletes whose tombstones are written in the background. Their events
 	// are not in Events; mvcc.Store.History returns them once the tombstones are written.
 	LargeDeletes []mvcc.LargeDelete
+	// NewHistory is set if the keyspace reached Rev without events, because a replica loaded a snapshot or was
+	// promoted by force. Watchers must continue from this store's history.
+	NewHistory *mvcc.Store
 }
 
 // ApplyResult is the result of one Apply call.

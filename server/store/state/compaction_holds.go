@@ -103,7 +103,7 @@ func (k *Keyspace) HoldCompactionForReader(reader ChangeFeedReader, fromRev int6
 	s := &k.compactionHolds
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if fromRev < k.kv.CompactRev() {
+	if fromRev < k.KV().CompactRev() {
 		if i := slices.IndexFunc(s.readerHolds, func(o readerCompactionHold) bool { return o.reader == reader }); i >= 0 {
 			s.readerHolds[i].fromRev = fromRev
 		}
@@ -124,8 +124,8 @@ func (k *Keyspace) HoldCompactionForReader(reader ChangeFeedReader, fromRev int6
 // isCompactionDelayed reports whether the pending compaction must wait because a change feed reader or an
 // unfinished response still needs its rows. One compaction is delayed by at most MaxCompactionDelay in total.
 func (k *Keyspace) isCompactionDelayed() bool {
-	to := k.kv.CompactRev()
-	if to <= k.kv.OldestRetainedRev() {
+	to := k.KV().CompactRev()
+	if to <= k.KV().OldestRetainedRev() {
 		return false
 	}
 	s, now := &k.compactionHolds, time.Now()

@@ -15,7 +15,7 @@
 // A Machine holds the group's membership, its default Keyspace, and a catalog of further keyspaces. Each
 // Keyspace has its own key store (package mvcc), leases (package lease), users (package auth) and alarms. The
 // catalog of the first Raft group lists all keyspaces of the cluster and the group that each is placed in. A
-// keyspace can be imported, moved to another group, restored in place and soft-deleted; the file for each of
+// keyspace can be imported, moved to another group, restored in place, soft-deleted and replicated; the file for each of
 // these operations describes its sequence of commands.
 //
 // # Concurrency

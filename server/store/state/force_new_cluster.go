@@ -183,7 +183,7 @@ func (m *Machine) wasMoveAborted(id KeyspaceID, target *Keyspace) bool {
 	}
 	// The source keyspace may look writable only because this member missed the command that froze it. The
 	// source has really accepted new writes only if its revision is higher than the target's.
-	return source.kv != nil && source.kv.Rev() > target.kv.Rev()
+	return source.KV() != nil && source.KV().Rev() > target.KV().Rev()
 }
 
 // commandsForMissedDeletions returns the commands that remove stale entries from m's keyspace catalog. An
@@ -231,7 +231,7 @@ func (m *Machine) softDeleteMissingKeyspaces(others []*Machine, now time.Time) (
 		// Add the keyspace only to the map that the soft-delete command uses. Leave it out of m.catalog, so
 		// that clients cannot find it.
 		m.keyspacesByID[k.id] = entry
-		commands = append(commands, NewSoftDeleteKeyspaceCommand(k.id, k.kv.Rev(), now))
+		commands = append(commands, NewSoftDeleteKeyspaceCommand(k.id, k.KV().Rev(), now))
 	}
 	return commands, nil
 }

@@ -38,12 +38,17 @@ func NewImportRowsCommand(id KeyspaceID, f ImportChunk) Command {
 	}
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, size), uint32(id))
 	for _, rows := range parts {
-		b = binary.AppendUvarint(b, uint64(len(rows)))
-		for _, r := range rows {
-			b = appendBytes(appendBytes(b, r.Key), r.Value)
-		}
+		b = appendRows(b, rows)
 	}
 	return Command{Kind: KindImportRows, Body: b}
+}
+
+func appendRows(b []byte, rows []mvcc.Row) []byte {
+	b = binary.AppendUvarint(b, uint64(len(rows)))
+	for _, r := range rows {
+		b = appendBytes(appendBytes(b, r.Key), r.Value)
+	}
+	return b
 }
 
 func (d *decoder) readRows() []mvcc.Row {

@@ -26,16 +26,19 @@ type Keyspace struct {
 	id KeyspaceID
 	// keyPrefix is the key prefix of the keyspace's rows.
 	keyPrefix engine.KeyPrefix
-	kv        *mvcc.Store
-	leases    *lease.Registry
+	// kv changes only when a replica loads a snapshot of its source.
+	kv     atomic.Pointer[mvcc.Store]
+	leases *lease.Registry
+	// replicaImporter indexes the rows of that snapshot. Only the apply goroutine may access it.
+	replicaImporter *mvcc.Importer
 	// permissionChecksByLease caches, for each lease with many keys, whether recent callers may write all of
 	// its keys. Only the apply goroutine may access it.
 	permissionChecksByLease map[lease.ID][]leasePermissionCheck
 	tokens                  *auth.SimpleTokenStore
-	// authAndAlarms holds the users, roles and alarms that readers see. A batch that changes them replaces
-	// the value before the new applied index becomes visible.
-	authAndAlarms atomic.Pointer[authAndAlarms]
-	catalogEntry  atomic.Pointer[KeyspaceInfo]
+	// metadata is what readers see. A batch that changes it replaces the value before the new applied index
+	// becomes visible.
+	metadata     atomic.Pointer[keyspaceMetadata]
+	catalogEntry atomic.Pointer[KeyspaceInfo]
 	// isDeleted is set once the keyspace is deleted or soft-deleted.
 	isDeleted atomic.Bool
 	// compactionPauseCount counts the active PauseCompaction calls.
@@ -60,10 +63,12 @@ type Keyspace struct {
 	undeleteIndex uint64
 }
 
-// authAndAlarms is the immutable auth state and alarm list of a keyspace.
-type authAndAlarms struct {
+// keyspaceMetadata is the immutable auth state, alarm list and replication state of a keyspace.
+type keyspaceMetadata struct {
 	auth   *auth.State
 	alarms alarmList
+	// replication is nil if this Raft group does not serve the keyspace.
+	replication *Replication
 }
 
 // groupState is shared by all keyspaces of a Raft group.
@@ -95,18 +100,14 @@ type publishedGroupState struct {
 // openKeyspace assembles a keyspace from its MVCC store kv and its decoded metadata s. It loads the users and
 // roles, and also the leases unless the caller passes them.
 func openKeyspace(o Options, g *groupState, id KeyspaceID, s *storedState, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
-	k := &Keyspace{groupState: g, id: id, keyPrefix: keyspaceRowPrefix(g.group, id), kv: kv, leases: leases}
+	k := &Keyspace{groupState: g, id: id, keyPrefix: keyspaceRowPrefix(g.group, id), leases: leases}
 	var err error
 	if leases == nil {
 		if k.leases, err = openLeases(g.engine, k.keyPrefix, kv); err != nil {
 			return nil, err
 		}
 	}
-	leases = k.leases
-	kv.OnLeaseDetach(func(id int64, key []byte) { leases.DetachKey(lease.ID(id), key) })
-	if o.HashCompactions {
-		kv.EnableCompactionHashes()
-	}
+	k.setKeyStore(kv, o)
 	if o.LeaseObserver != nil {
 		k.leases.SetObserver(o.LeaseObserver)
 	}
@@ -114,12 +115,21 @@ func openKeyspace(o Options, g *groupState, id KeyspaceID, s *storedState, kv *m
 	if err != nil {
 		return nil, fmt.Errorf("load users and roles: %w", err)
 	}
-	k.setAuthAndAlarms(&authAndAlarms{auth: users, alarms: s.alarms})
+	k.setMetadata(&keyspaceMetadata{auth: users, alarms: s.alarms, replication: s.replication})
 	return k, nil
 }
 
-func (k *Keyspace) setAuthAndAlarms(o *authAndAlarms) {
-	k.authAndAlarms.Store(o)
+func (k *Keyspace) setKeyStore(kv *mvcc.Store, o Options) {
+	leases := k.leases
+	kv.OnLeaseDetach(func(id int64, key []byte) { leases.DetachKey(lease.ID(id), key) })
+	if o.HashCompactions {
+		kv.EnableCompactionHashes()
+	}
+	k.kv.Store(kv)
+}
+
+func (k *Keyspace) setMetadata(o *keyspaceMetadata) {
+	k.metadata.Store(o)
 	if k.id == DefaultKeyspace {
 		k.hasNoSpaceAlarm.Store(o.alarms.hasType(pb.AlarmType_NOSPACE))
 	}
@@ -157,39 +167,40 @@ func (k *Keyspace) IsDeleted() bool { return k.isDeleted.Load() }
 // NewDeletedKeyspaceStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
 // It has the same users, but no keys or leases.
 func (k *Keyspace) NewDeletedKeyspaceStub() *Keyspace {
-	r := &Keyspace{groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, kv: k.kv.EmptyCopy(), leases: lease.NewEmptyRegistry(k.keyPrefix), tokens: k.tokens}
-	r.authAndAlarms.Store(k.authAndAlarms.Load())
+	r := &Keyspace{groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, leases: lease.NewEmptyRegistry(k.keyPrefix), tokens: k.tokens}
+	r.kv.Store(k.KV().EmptyCopy())
+	r.metadata.Store(k.metadata.Load())
 	r.catalogEntry.Store(k.Info())
 	r.isDeleted.Store(true)
 	return r
 }
 
 // KV returns the keyspace's MVCC store.
-func (k *Keyspace) KV() *mvcc.Store { return k.kv }
+func (k *Keyspace) KV() *mvcc.Store { return k.kv.Load() }
 
 // Leases returns the lease registry. Use LeaseKeys to list the keys of a lease.
 func (k *Keyspace) Leases() *lease.Registry { return k.leases }
 
 // Auth returns the current users and roles.
-func (k *Keyspace) Auth() *auth.State { return k.authAndAlarms.Load().auth }
+func (k *Keyspace) Auth() *auth.State { return k.metadata.Load().auth }
 
 // Tokens returns the simple tokens known to this member.
 func (k *Keyspace) Tokens() *auth.SimpleTokenStore { return k.tokens }
 
 // Alarms returns all active alarms.
 func (k *Keyspace) Alarms() []*pb.AlarmMember {
-	return k.authAndAlarms.Load().alarms.listByType(pb.AlarmType_NONE)
+	return k.metadata.Load().alarms.listByType(pb.AlarmType_NONE)
 }
 
 // Size returns the size of the whole engine for the default keyspace, and the size of its own rows for any
 // other keyspace.
 func (k *Keyspace) Size() engine.SpaceUsage {
 	if k.id != DefaultKeyspace {
-		n := k.kv.RowBytes()
+		n := k.KV().RowBytes()
 		return engine.SpaceUsage{TotalBytes: n, UsedBytes: n}
 	}
 	return k.engine.Size(k.totalRowBytes())
 }
 
 // totalRowBytes returns the total row size of all keyspaces. k must be the default keyspace.
-func (k *Keyspace) totalRowBytes() int64 { return k.kv.RowBytes() + k.nonDefaultKeyspaceBytes.Load() }
+func (k *Keyspace) totalRowBytes() int64 { return k.KV().RowBytes() + k.nonDefaultKeyspaceBytes.Load() }

@@ -175,7 +175,7 @@ func (m *Machine) openKeyspaceFromCatalog(i KeyspaceInfo) (*Keyspace, error) {
 	prefix := keyspaceRowPrefix(m.group, i.ID)
 	if i.Group != 0 {
 		k := &Keyspace{groupState: m.groupState, id: i.ID, keyPrefix: prefix}
-		k.authAndAlarms.Store(&authAndAlarms{})
+		k.metadata.Store(&keyspaceMetadata{})
 		k.catalogEntry.Store(&i)
 		return k, nil
 	}
@@ -185,13 +185,13 @@ func (m *Machine) openKeyspaceFromCatalog(i KeyspaceInfo) (*Keyspace, error) {
 			return nil, err
 		}
 		k := &Keyspace{groupState: m.groupState, id: i.ID, keyPrefix: prefix}
-		k.authAndAlarms.Store(&authAndAlarms{})
+		k.metadata.Store(&keyspaceMetadata{})
 		k.catalogEntry.Store(&i)
 		k.setRowBytes(imp.RowBytes())
 		m.importersByKeyspace[i.ID] = imp
 		return k, nil
 	}
-	kv, err := mvcc.OpenShared(m.engine, prefix, &m.sharedWriterMemory)
+	kv, err := m.openSharedKeyStore(prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -202,6 +202,17 @@ func (m *Machine) openKeyspaceFromCatalog(i KeyspaceInfo) (*Keyspace, error) {
 	k.catalogEntry.Store(&i)
 	k.setRowBytes(kv.RowBytes())
 	return k, nil
+}
+
+func (m *Machine) openSharedKeyStore(prefix engine.KeyPrefix) (*mvcc.Store, error) {
+	s, err := loadState(m.engine, prefix)
+	if err != nil {
+		return nil, err
+	}
+	if s.replication.Phase == PhaseLoading {
+		return mvcc.NewRetiredStore(m.engine, prefix), nil
+	}
+	return mvcc.OpenShared(m.engine, prefix, &m.sharedWriterMemory)
 }
 
 // openKeyspaceWithStore opens a keyspace whose MVCC store is already open. It loads the leases from the

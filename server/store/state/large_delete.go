@@ -47,12 +47,12 @@ func (k *Keyspace) RetryWhileDeletePending(ctx context.Context, read func() erro
 // that use Apply without BackgroundStep.
 func (m *Machine) FinishLargeDeletes() error {
 	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeletedKeyspaces()) {
-		for k.HasKeyStore() && k.kv.HasPendingDeletes() {
-			if err := k.kv.LargeDeleteStep(defaultMaxTombstonesPerBatch); err != nil {
+		for k.HasKeyStore() && k.KV().HasPendingDeletes() {
+			if err := k.KV().LargeDeleteStep(defaultMaxTombstonesPerBatch); err != nil {
 				return err
 			}
 			if k.id != DefaultKeyspace {
-				k.setRowBytes(k.kv.RowBytes())
+				k.setRowBytes(k.KV().RowBytes())
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func (m *Machine) FinishLargeDeletes() error {
 // LeaseKeys returns the sorted keys of a lease. Unlike lease.Registry.AttachedKeys, it omits keys that are
 // already deleted but whose tombstones are still being written in the background.
 func (k *Keyspace) LeaseKeys(id lease.ID) [][]byte {
-	if !k.kv.HasPendingDeletes() {
+	if !k.KV().HasPendingDeletes() {
 		return k.leases.AttachedKeys(id)
 	}
 	return slices.DeleteFunc(k.leases.AttachedKeys(id), func(key []byte) bool { return !k.isKeyAttachedToLease(key, id) })
@@ -70,5 +70,5 @@ func (k *Keyspace) LeaseKeys(id lease.ID) [][]byte {
 
 // isKeyAttachedToLease reports whether key exists and is attached to the lease.
 func (k *Keyspace) isKeyAttachedToLease(key []byte, id lease.ID) bool {
-	return k.kv.LeaseOf(key) == int64(id)
+	return k.KV().LeaseOf(key) == int64(id)
 }

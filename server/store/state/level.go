@@ -48,8 +48,10 @@ const (
 	FeatureLevelLeaseCheckpoints FeatureLevel = 10
 	// FeatureLevelCompressedSnapshots adds version 2 of the Raft snapshot stream.
 	FeatureLevelCompressedSnapshots = FeatureLevelLeaseCheckpoints
+	// FeatureLevelReplicas adds keyspaces that replicate another store, and fenced keyspaces.
+	FeatureLevelReplicas FeatureLevel = 11
 	// MaxSupportedFeatureLevel is the highest feature level that this version supports.
-	MaxSupportedFeatureLevel = FeatureLevelLeaseCheckpoints
+	MaxSupportedFeatureLevel = FeatureLevelReplicas
 )
 
 var (

@@ -205,7 +205,7 @@ func (m *Machine) Bootstrap(clusterID uint64, members []Member) error {
 	if m.published.Load().appliedIndex != 0 {
 		return ErrEngineNotEmpty
 	}
-	c, err := writeInitialState(m.engine, m.group, m.kv.Rev(), clusterID, members)
+	c, err := writeInitialState(m.engine, m.group, m.KV().Rev(), clusterID, members)
 	if err != nil {
 		return err
 	}

@@ -98,7 +98,7 @@ func (c *keyspaceCatalog) findByOriginalID(origin KeyspaceID) *Keyspace {
 
 // HasKeyStore reports whether this Raft group stores the keyspace's keys. It is also true for the leftover
 // copy of a keyspace that has moved to another group.
-func (k *Keyspace) HasKeyStore() bool { return k.kv != nil }
+func (k *Keyspace) HasKeyStore() bool { return k.KV() != nil }
 
 func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
 	if err := a.authState.CheckAdmin(a.callerIdentity); err != nil {
@@ -234,7 +234,7 @@ func (k *Keyspace) PauseCompaction() (release func()) {
 //
 // If the error is mvcc.ErrDeletePending, put was not called; see RetryWhileDeletePending.
 func (k *Keyspace) CopyRevisions(after int64, chunkBytes int, put func(ImportChunk) error) (last int64, err error) {
-	last = k.kv.Rev()
+	last = k.KV().Rev()
 	view, err := k.engine.Snapshot()
 	if err != nil {
 		return after, err

@@ -21,7 +21,7 @@ type ReserveBytesFunc func(sizeBytes int) error
 
 // RangeWithMemoryLimit is like Range, but lets reserve limit the size of the response.
 func (k *Keyspace) RangeWithMemoryLimit(r *pb.RangeRequest, reserve ReserveBytesFunc) (*pb.RangeResponse, error) {
-	return txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve}, r)
+	return txn.Range(latestRevisionReader{kv: k.KV(), reserveBytes: reserve}, r)
 }
 
 // RangeResponseBuffer holds the response of RangeEncoded. It can be reused once the response has been sent.
@@ -41,10 +41,10 @@ type RangeResponseBuffer struct {
 // large response continues in the buffers returned as more, which the caller must send after the message.
 func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m *RangeResponseBuffer) (resp *pb.RangeResponse, more [][]byte, err error) {
 	if !txn.ReturnsKVsAsStored(r) {
-		resp, err = txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve, nonBlockingMaxBytes: m.NonBlockingMaxBytes}, r)
+		resp, err = txn.Range(latestRevisionReader{kv: k.KV(), reserveBytes: reserve, nonBlockingMaxBytes: m.NonBlockingMaxBytes}, r)
 		return resp, nil, err
 	}
-	res, err := k.kv.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
+	res, err := k.KV().Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
 		Rev: r.Revision, Limit: r.Limit, ProtobufFieldTag: rangeResponseKVsTag, EncodeBuffer: m.encodedKV[:0], NonBlockingMaxBytes: m.NonBlockingMaxBytes, ReserveBytes: reserve,
 	})
 	if err != nil {
@@ -72,7 +72,7 @@ func (k *Keyspace) RangeChunk(r *pb.RangeRequest, reserve ReserveBytesFunc) (mvc
 	if txn.ReturnsKVsAsStored(r) {
 		o.ProtobufFieldTag = rangeResponseKVsTag
 	}
-	res, err := k.kv.Range(r.Key, r.RangeEnd, o)
+	res, err := k.KV().Range(r.Key, r.RangeEnd, o)
 	if err != nil {
 		return mvcc.RangeResult{}, err
 	}
@@ -108,9 +108,9 @@ func (k *Keyspace) ReadTxnWithMemoryLimit(t *pb.TxnRequest, reserve ReserveBytes
 	}
 	reserved := 0
 	for {
-		view := fixedRevisionReader{kv: k.kv, rev: k.kv.Rev(), reserveBytes: reserve.forReadAttempt(&reserved)}
-		resp, err := readTxn(view, t, k.kv.CompactRev())
-		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.kv.CompactRev() {
+		view := fixedRevisionReader{kv: k.KV(), rev: k.KV().Rev(), reserveBytes: reserve.forReadAttempt(&reserved)}
+		resp, err := readTxn(view, t, k.KV().CompactRev())
+		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.KV().CompactRev() {
 			continue // a concurrent compaction removed the chosen revision, so retry at a newer one
 		}
 		return resp, err
@@ -212,7 +212,7 @@ func (k *Keyspace) countKeysInRange(key, end []byte) int64 {
 	if len(end) == 0 {
 		return 0
 	}
-	r, err := k.kv.Range(key, end, mvcc.RangeOptions{CountOnly: true})
+	r, err := k.KV().Range(key, end, mvcc.RangeOptions{CountOnly: true})
 	if err != nil { // counting at the latest revision cannot fail
 		return 0
 	}

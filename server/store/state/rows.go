@@ -24,10 +24,11 @@ import (
 //	"group/"   | ID (8 B)                   GroupInfo: a uvarint count, then ID (8 B) and flags (1 B)
 //	                                        of each initial member
 //	"alarm/"   | type (4 B) | member (8 B)  empty
+//	"replication"                           Replication, as JSON; requires FeatureLevelReplicas
 //	"keyspace/" ...                         see catalog.go
 //
-// A non-default keyspace has two kinds of rows under its own prefix: "applied", for the last entry that
-// changed the keyspace, and "alarm/".
+// A non-default keyspace has three kinds of rows under its own prefix: "applied", for the last entry that
+// changed the keyspace, "alarm/" and "replication".
 //
 // Each value starts with a one-byte format version. It is 1, except that "applied" has version 2; its version
 // 1 lacks the revision. Integers are big endian. The Raft configuration has no row, because it is derived
@@ -42,6 +43,7 @@ const (
 	clusterVersionRowName  = "version"
 	downgradeRowName       = "downgrade"
 	featureLevelRowName    = "level"
+	replicationRowName     = "replication"
 	memberRowPrefix        = "member/"
 	removedMemberRowPrefix = "removed/"
 	alarmRowPrefix         = "alarm/"
@@ -115,6 +117,8 @@ type storedState struct {
 	cluster cluster
 	alarms  alarmList
 	catalog catalogRows
+	// replication is never nil.
+	replication *Replication
 }
 
 // loadState reads the metadata of the Raft group or keyspace with the given prefix. The error wraps
@@ -123,7 +127,7 @@ func loadState(r engine.Reader, prefix engine.KeyPrefix) (*storedState, error) {
 	if err := checkStoredFeatureLevel(r, prefix); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
 	}
-	s := &storedState{}
+	s := &storedState{replication: neverReplicated}
 	from := rowKey(prefix, "")
 	err := r.Scan(engine.MetaSpace, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
 		name := key[len(from):]
@@ -169,6 +173,9 @@ func (s *storedState) decodeRow(name, value []byte) error {
 	case string(name) == featureLevelRowName:
 		id.readN(len(name))
 		s.cluster.storedFeatureLevel = FeatureLevel(v.readUint32())
+	case string(name) == replicationRowName:
+		id.readN(len(name))
+		s.replication = v.readReplication()
 	case bytes.HasPrefix(name, []byte(memberRowPrefix)):
 		id.readN(len(memberRowPrefix))
 		m := v.readMember()

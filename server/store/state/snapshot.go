@@ -22,6 +22,8 @@ type Snapshot struct {
 	Index, Term uint64
 	ConfState   ConfState
 	Cluster     ClusterMetadata
+	// IsLoading is set if the keyspace is a replica whose rows are incomplete; see PhaseLoading.
+	IsLoading bool
 }
 
 // ClusterMetadata holds the cluster ID, members, versions and alarms recorded in a Snapshot.
@@ -49,7 +51,7 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 		s.cluster.members, s.cluster.removedMemberIDs = nil, nil
 		var keyspaceRows *storedState
 		if keyspaceRows, err = loadState(view, k.keyPrefix); err == nil {
-			s.alarms = keyspaceRows.alarms
+			s.alarms, s.replication = keyspaceRows.alarms, keyspaceRows.replication
 		}
 	}
 	if err != nil {
@@ -58,7 +60,7 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	}
 	c := &s.cluster
 	return &Snapshot{
-		Snapshot: view, Prefix: k.keyPrefix, Index: s.appliedIndex, Term: s.appliedTerm, ConfState: c.confState(),
+		Snapshot: view, Prefix: k.keyPrefix, Index: s.appliedIndex, Term: s.appliedTerm, ConfState: c.confState(), IsLoading: s.replication.Phase == PhaseLoading,
 		Cluster: ClusterMetadata{
 			ID: c.id, Version: c.version, DowngradeTargetVersion: c.downgradeTargetVersion, Members: c.members, RemovedMemberIDs: c.removedMemberIDs,
 			Alarms: s.alarms.listByType(pb.AlarmType_NONE),

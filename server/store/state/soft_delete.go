@@ -237,12 +237,13 @@ func (a *applier) markKeyspaceUndeleted(k *Keyspace, name string) error {
 	// Create a new Keyspace instead of reusing k, because other goroutines may already have seen k as
 	// deleted.
 	undeleted := &Keyspace{
-		groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, kv: k.kv, leases: k.leases, permissionChecksByLease: k.permissionChecksByLease,
+		groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, leases: k.leases, permissionChecksByLease: k.permissionChecksByLease,
 		tokens: k.tokens, accountedRowBytes: k.accountedRowBytes, undeleteIndex: a.entryIndex,
 	}
-	undeleted.authAndAlarms.Store(k.authAndAlarms.Load())
+	undeleted.kv.Store(k.KV())
+	undeleted.metadata.Store(k.metadata.Load())
 	undeleted.catalogEntry.Store(&i)
-	if undeleted.kv != nil && !undeleted.kv.BackgroundWorkDone() {
+	if undeleted.KV() != nil && !undeleted.KV().BackgroundWorkDone() {
 		a.machine.queueBackgroundWork(undeleted)
 	}
 	delete(a.machine.softDeletedByID, k.id)

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"runtime"
@@ -124,6 +125,8 @@ type Hub struct {
 	// publishedRev is the latest revision passed to Publish. Invariant: for each synced watcher, all events
 	// up to publishedRev have been sent or are in its stream's send queue.
 	publishedRev int64
+	// publishedCh is closed when publishedRev may have changed. It is nil unless AwaitRev is waiting.
+	publishedCh chan struct{}
 	// replaySuspended is true while unsynced watchers must not read history, which is from SuspendReplay
 	// until the next Reset.
 	replaySuspended bool
@@ -199,6 +202,13 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 	if h.closed {
 		return
 	}
+	for i := range revs {
+		if src := revs[i].NewHistory; src != nil {
+			h.reset(src) // the watchers read all of revs from src
+			return
+		}
+	}
+	h.wakeRevWaiters()
 	for len(revs) > 0 && revs[0].Rev <= h.publishedRev {
 		revs = revs[1:] // skip it: an installed Raft snapshot already included this revision
 	}
@@ -347,6 +357,11 @@ func (h *Hub) isActiveHistorySource(src HistorySource) bool {
 func (h *Hub) Reset(src HistorySource) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.reset(src)
+}
+
+func (h *Hub) reset(src HistorySource) {
+	h.wakeRevWaiters()
 	old := h.publishedRev
 	h.historySource, h.publishedRev, h.replaySuspended = src, src.Rev(), false
 	for s := range h.streams {
@@ -362,6 +377,37 @@ func (h *Hub) Rev() int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.publishedRev
+}
+
+// AwaitRev blocks until rev is published.
+func (h *Hub) AwaitRev(ctx context.Context, rev int64) error {
+	for {
+		h.mu.Lock()
+		if h.publishedRev >= rev {
+			h.mu.Unlock()
+			return nil
+		}
+		if h.publishedCh == nil {
+			h.publishedCh = make(chan struct{})
+		}
+		published := h.publishedCh
+		h.mu.Unlock()
+		select {
+		case <-published:
+		case <-h.closedCh:
+			return ErrClosed
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// wakeRevWaiters makes AwaitRev check publishedRev again once the caller has released h.mu.
+func (h *Hub) wakeRevWaiters() {
+	if h.publishedCh != nil {
+		close(h.publishedCh)
+		h.publishedCh = nil
+	}
 }
 
 // WatcherCount returns the number of watchers in all streams. Unlike Stats, it takes constant time.

@@ -210,7 +210,7 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 	switch {
 	case replaced:
 		return nil
-	case errors.Is(st.err, mvcc.ErrDeletePending):
+	case errors.Is(st.err, mvcc.ErrDeletePending), errors.Is(st.err, mvcc.ErrRetired):
 		c.pauseReplay(state.PendingDeleteRetryInterval * time.Duration(1+st.unsyncedWatcherCount/maxPendingDeleteRetriesPerInterval))
 		return nil
 	case errors.Is(st.err, mvcc.ErrCompacted):

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,6 +39,7 @@ type Member struct {
 	Name, Dir string
 	// Binary overrides the package-level Binary for this member, unless it is empty.
 	Binary string
+	// Engine is empty for etcd.
 	Engine string
 	// ClientAddr and PeerAddr are listen addresses (host:port). ClientAddr may also be a Unix socket.
 	ClientAddr, PeerAddr string
@@ -79,12 +81,15 @@ func New(t *testing.T, name, engine string) *Member {
 
 // Args returns the command-line arguments that Start uses.
 func (m *Member) Args() []string {
-	return append([]string{
-		"--name=" + m.Name, "--data-dir=" + m.Dir, "--storage-engine=" + m.Engine,
+	args := []string{"--name=" + m.Name, "--data-dir=" + m.Dir}
+	if m.Engine != "" {
+		args = append(args, "--storage-engine="+m.Engine)
+	}
+	return slices.Concat(args, []string{
 		"--listen-client-urls=" + m.ClientURL(), "--advertise-client-urls=" + m.ClientURL(),
 		"--listen-peer-urls=http://" + m.PeerAddr, "--initial-advertise-peer-urls=http://" + m.AdvertisedAddr,
 		"--initial-cluster=" + m.InitialCluster, "--initial-cluster-state=" + m.InitialClusterState,
-	}, m.Flags...)
+	}, m.Flags)
 }
 
 // ClientURL returns the URL on which the member serves clients.

@@ -1,0 +1,43 @@
+package metastorepb
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Name returns the phase as users see it, such as Following.
+func (p ReplicaPhase) Name() string {
+	name := strings.TrimPrefix(p.String(), "REPLICA_")
+	return name[:1] + strings.ToLower(name[1:])
+}
+
+// Details describes the state of a replica, or its problem, in one line.
+func (r *Replica) Details() string {
+	switch {
+	case r.Error != "":
+		return "failing: " + r.Error
+	case r.PromotionError != "":
+		return "the promotion was refused: " + r.PromotionError
+	case r.Phase == ReplicaPhase_REPLICA_STARTING, r.Phase == ReplicaPhase_REPLICA_LOADING:
+		return "copying a snapshot of the source"
+	case r.PromotionRequested:
+		return "comparing hashes for the promotion"
+	case r.Source != nil:
+		return strings.Join(strings.Fields("follows "+r.Source.Keyspace+" "+strings.Join(r.Source.Endpoints, ",")), " ")
+	case r.Fenced:
+		return "fenced by a promoted replica, so it rejects writes"
+	case r.Phase != ReplicaPhase_REPLICA_PROMOTED:
+		return "not a replica"
+	case !r.Forced:
+		return fmt.Sprintf("promoted at revision %d; the source is fenced", r.PromotedRevision)
+	}
+	lost, fence := "it never caught up with the source", "the source is NOT fenced, so keep clients away from it"
+	if r.SyncedAtMillis != 0 {
+		lost = "writes that the source acknowledged after " + time.UnixMilli(r.SyncedAtMillis).UTC().Format(time.RFC3339) + " may be missing"
+	}
+	if r.SourceFenced {
+		fence = "the source is fenced"
+	}
+	return fmt.Sprintf("promoted by force at revision %d; %s; %s", r.PromotedRevision, lost, fence)
+}

@@ -1,0 +1,214 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	// pollInterval is how often a member looks for replicas to run, and a session polls its source's revision.
+	pollInterval = time.Second
+	// requestTimeout limits a request to a source, including the time that a forwarded one waits for a
+	// promotion. It matches etcd's default request timeout.
+	requestTimeout = 7 * time.Second
+	// maxConcurrentSnapshots limits how many snapshots of sources a member stores at a time.
+	maxConcurrentSnapshots = 2
+
+	defaultKeyspaceName = "default"
+)
+
+// Options holds the dependencies of a Manager.
+type Options struct {
+	admin.Options
+	// LeaderChanged returns a channel that is closed when the leader of the first Raft group changes.
+	LeaderChanged func() <-chan struct{}
+	// CheckFreeSpace returns an error unless the member's volume has space for more bytes. It may be nil.
+	CheckFreeSpace func(bytes int64) error
+	Logger         *slog.Logger
+}
+
+// Manager runs the replicas of one member. It is safe for concurrent use.
+type Manager struct {
+	opts              Options
+	snapshotSemaphore chan struct{}
+	// forwarders maps the original ID of each replica that has forwarded a request to its *forwarder.
+	forwarders sync.Map
+}
+
+// New returns a Manager. Its replicas follow their sources only during Run.
+func New(o Options) *Manager {
+	return &Manager{opts: o, snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots)}
+}
+
+// Run runs a session for each replica whose Raft group this member leads, until ctx is canceled.
+func (m *Manager) Run(ctx context.Context) {
+	var sessions sync.WaitGroup
+	defer sessions.Wait()
+	var running sync.Map
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for {
+		leaderChanged, ids := m.opts.LeaderChanged(), map[state.KeyspaceID]bool{}
+		for _, k := range m.keyspacesWhere((*state.Replication).IsReplica) {
+			if ids[k.id()] = true; !k.Status().IsLeader() {
+				continue
+			}
+			if _, isRunning := running.LoadOrStore(k.id(), true); !isRunning {
+				sessions.Go(func() {
+					defer running.Delete(k.id())
+					m.runSessions(ctx, k)
+				})
+			}
+		}
+		m.closeForwardersExcept(ids)
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-leaderChanged:
+		}
+	}
+}
+
+// Close closes the connections over which requests were forwarded.
+func (m *Manager) Close() {
+	m.forwarders.Range(func(_, f any) bool {
+		f.(*forwarder).close(0)
+		return true
+	})
+}
+
+// keyspace is a handle of a keyspace that stays valid when the keyspace moves to another Raft group.
+type keyspace struct {
+	admin.Backend
+	// tenant is nil for the default keyspace.
+	tenant admin.TenantServer
+}
+
+func (k keyspace) id() state.KeyspaceID { return cmp.Or(k.Info().OriginalID, k.Info().ID) }
+
+func (k keyspace) name() string { return cmp.Or(k.Info().Name, defaultKeyspaceName) }
+
+func (k keyspace) rev() int64 { return k.Keyspace().KV().Rev() }
+
+func (k keyspace) replication() *state.Replication { return k.Keyspace().Replication() }
+
+func (k keyspace) propose(ctx context.Context, c state.Command) error {
+	r, _, err := k.Propose(ctx, c)
+	return cmp.Or(err, r.Err)
+}
+
+// update lets change edit a copy of the keyspace's replication state, and commits the result. It calls change
+// again if the state has changed in the meantime.
+func (k keyspace) update(ctx context.Context, change func(*state.Replication) error) error {
+	return k.updateAtRevision(ctx, func(r *state.Replication) (int64, error) { return 0, change(r) })
+}
+
+// updateAtRevision is like update, but change may also return the revision that the keyspace must still have.
+func (k keyspace) updateAtRevision(ctx context.Context, change func(*state.Replication) (rev int64, err error)) error {
+	for {
+		next := *k.replication()
+		rev, err := change(&next)
+		if err != nil {
+			return err
+		}
+		if err := k.propose(ctx, state.NewSetReplicationCommand(&next, rev)); !errors.Is(err, state.ErrStaleReplication) {
+			return err
+		}
+	}
+}
+
+func (m *Manager) defaultKeyspace() keyspace { return keyspace{Backend: m.opts.Backend} }
+
+func (m *Manager) tenantKeyspace(k *state.Keyspace) keyspace {
+	tenant := m.opts.DefaultServer.TenantServerFor(k)
+	return keyspace{tenant.Backend(), tenant}
+}
+
+// keyspacesWhere returns the keyspaces whose replication state matches, starting with the default keyspace.
+func (m *Manager) keyspacesWhere(match func(*state.Replication) bool) (all []keyspace) {
+	if k := m.defaultKeyspace(); match(k.replication()) {
+		all = append(all, k)
+	}
+	for _, k := range m.opts.Catalog.Keyspaces() {
+		if k.IsServable() && match(k.Replication()) {
+			all = append(all, m.tenantKeyspace(k))
+		}
+	}
+	return all
+}
+
+// children returns the keyspaces that k has made replicas, as the default keyspace of a standby.
+func (m *Manager) children(k keyspace) []keyspace {
+	id := k.replication().ID
+	if k.tenant != nil || id == 0 {
+		return nil
+	}
+	return m.keyspacesWhere(func(r *state.Replication) bool { return r.ParentID == id })
+}
+
+// sourceConfig returns the source of a replica, with the endpoints and credentials that it inherits.
+func (m *Manager) sourceConfig(r *state.Replication) (*state.ReplicaSource, error) {
+	if len(r.Source.Endpoints) > 0 {
+		return r.Source, nil
+	}
+	parent := m.defaultKeyspace().replication()
+	if parent.ID != r.ParentID || !parent.IsReplica() {
+		return nil, errors.New("the default keyspace no longer follows the source of this keyspace; start this replica again, or force its promotion")
+	}
+	c := *parent.Source
+	c.Keyspace, c.ClusterID, c.AllKeyspaces = r.Source.Keyspace, r.Source.ClusterID, false
+	return &c, nil
+}
+
+// connect connects to the source of a replica.
+func (m *Manager) connect(ctx context.Context, k keyspace, r *state.Replication) (*source, error) {
+	c, err := m.sourceConfig(r)
+	if err != nil {
+		return nil, err
+	}
+	var minRev int64
+	if r.Phase == state.PhaseFollowing {
+		minRev = k.rev()
+	}
+	return connect(ctx, c, minRev)
+}
+
+// isOwnFence reports whether a fence on the source is from one of the replica's promotion attempts so far.
+func isOwnFence(r *state.Replication, token uint64) bool {
+	return token > r.ID && token <= r.ID+r.Attempts
+}
+
+func checkNoForeignFence(r *state.Replication, fences []uint64) error {
+	if i := slices.IndexFunc(fences, func(token uint64) bool { return !isOwnFence(r, token) }); i >= 0 {
+		return refuse("the source rejects writes, because the promotion of a replica has fenced it or it has a CORRUPT alarm (ID %x)", fences[i])
+	}
+	return nil
+}
+
+// refusal is an error that an immediate retry would only repeat.
+type refusal struct{ error }
+
+func refuse(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
+
+func isRefusal(err error) bool { return errors.As(err, new(refusal)) }
+
+func sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

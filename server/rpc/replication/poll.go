@@ -1,0 +1,211 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/errgroup"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	// metadataPollInterval is how often a session compares what watches do not report: compactions, leases
+	// without keys, users and roles, fences and keyspaces.
+	metadataPollInterval = 5 * time.Second
+	// maxConcurrentLeaseReads limits the LeaseTimeToLive requests in flight.
+	maxConcurrentLeaseReads = 64
+	maxLeasesPerCommand     = 4096
+)
+
+// pollAndPromote keeps the replica's metadata current, and promotes the replica on request. A failed poll does not
+// interrupt the events, but keeps the replica from being promoted.
+func (s *session) pollAndPromote(ctx context.Context) error {
+	for {
+		err := s.syncMetadata(ctx)
+		if ctx.Err() != nil || isAuthError(err) {
+			return cmp.Or(ctx.Err(), err)
+		}
+		s.recordError(ctx, err)
+		if err == nil && s.k.replication().PromotionRequested {
+			if err := s.promote(ctx); err != nil {
+				return err
+			}
+		}
+		next := time.Now().Add(metadataPollInterval)
+		if errors.Is(err, errSnapshotRejected) {
+			next = time.Now().Add(refusalRetryDelay)
+		}
+		for wait := true; wait; wait = time.Now().Before(next) && (err != nil || !s.k.replication().PromotionRequested) {
+			if err := sleep(ctx, pollInterval); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (s *session) syncMetadata(ctx context.Context) error {
+	r := s.k.replication()
+	if r.Session != s.id {
+		return errSessionEnded
+	}
+	info, err := removeOwnFences(ctx, s.src, r)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(checkNoForeignFence(r, info.Fences), s.k.Hub().AwaitRev(ctx, info.Revision)); err != nil {
+		return err
+	}
+	err = errors.Join(s.syncCompaction(ctx), s.syncLeases(ctx, false), s.syncAuth(ctx))
+	if r.Source.AllKeyspaces {
+		err = errors.Join(err, s.followKeyspaces(ctx))
+	}
+	return err
+}
+
+// removeOwnFences removes the fences of abandoned promotion attempts, and returns the source's state. r must be
+// from a time at which the replica was not in state.PhasePromoting. Later attempts have higher tokens, so a delayed
+// call cannot remove a fence that matters.
+func removeOwnFences(ctx context.Context, src *source, r *state.Replication) (*metastorepb.FenceUpdateResponse, error) {
+	for request := new(metastorepb.FenceUpdateRequest); ; {
+		info, err := src.updateFences(ctx, request)
+		if err != nil {
+			return nil, fmt.Errorf("update the source's fences: %w", err)
+		}
+		if info.IsReplica {
+			return nil, errSourceIsReplica
+		}
+		i := slices.IndexFunc(info.Fences, func(token uint64) bool { return isOwnFence(r, token) && token != request.Remove })
+		if i < 0 {
+			return info, nil
+		}
+		request.Remove = info.Fences[i]
+	}
+}
+
+var errSourceIsReplica = errors.New("the source is itself a replica; follow its primary instead")
+
+// syncCompaction compacts the replica to the source's compact revision, which only a canceled watch reveals
+// cheaply.
+func (s *session) syncCompaction(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	oldest := max(s.k.Keyspace().KV().CompactRev(), 1)
+	// Read first, because a watch that is not canceled would make the source replay its history.
+	_, err := pb.NewKVClient(s.src).Range(ctx, &pb.RangeRequest{Key: probeKey, Revision: oldest, CountOnly: true, Serializable: true})
+	if !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		return err
+	}
+	stream, err := s.src.watch(ctx, &pb.WatchCreateRequest{Key: probeKey, StartRevision: oldest})
+	for err == nil {
+		var r *pb.WatchResponse
+		if r, err = stream.Recv(); r.GetCompactRevision() != 0 {
+			return s.proposeChanges(ctx, state.ReplicaChanges{CompactRev: &r.CompactRevision})
+		}
+	}
+	return fmt.Errorf("read the source's compact revision: %w", err)
+}
+
+// syncLeases adds the leases that only the source has, and removes those that it no longer has. If checkTTLs is
+// set, it also compares all TTLs, which differ if a lease was granted again with the same ID.
+func (s *session) syncLeases(ctx context.Context, checkTTLs bool) error {
+	leases := s.k.Keyspace().Leases()
+	// List the local leases first, so that one that is missing from the source's list must have been revoked.
+	local := leases.ListIDs()
+	// etcd lists its leases without a linearizable read.
+	if _, err := s.src.revision(ctx); err != nil && !isFencedError(err) {
+		return err
+	}
+	r, err := pb.NewLeaseClient(s.src).LeaseLeases(ctx, &pb.LeaseLeasesRequest{})
+	if err != nil {
+		return fmt.Errorf("list the source's leases: %w", err)
+	}
+	listed, missing := make(map[lease.ID]bool, len(r.Leases)), []lease.ID(nil)
+	for _, l := range r.Leases {
+		id := lease.ID(l.ID)
+		if _, known := leases.Lookup(id); !known || checkTTLs {
+			missing = append(missing, id)
+		}
+		listed[id] = true
+	}
+	if err := s.checkLeaseCount(len(listed)); err != nil {
+		return err
+	}
+	fetched, err := s.src.fetchLeases(ctx, missing)
+	if err != nil {
+		return err
+	}
+	fetched = slices.DeleteFunc(fetched, func(l lease.Lease) bool { have, _ := leases.Lookup(l.ID); return have == l })
+	for ids := range slices.Chunk(slices.DeleteFunc(local, func(id lease.ID) bool { return listed[id] || leases.KeyCount(id) > 0 }), maxLeasesPerCommand) {
+		if err := s.proposeChanges(ctx, state.ReplicaChanges{RevokedLeases: ids}); err != nil {
+			return err
+		}
+	}
+	return s.proposeLeases(ctx, fetched)
+}
+
+func (s *session) proposeLeases(ctx context.Context, all []lease.Lease) error {
+	for leases := range slices.Chunk(all, maxLeasesPerCommand) {
+		if err := s.proposeChanges(ctx, state.ReplicaChanges{Leases: leases}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fetchLeases returns the granted TTLs of those leases that still exist.
+func (s *source) fetchLeases(ctx context.Context, ids []lease.ID) ([]lease.Lease, error) {
+	leases := make([]lease.Lease, len(ids))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentLeaseReads)
+	for i, id := range ids {
+		g.Go(func() error {
+			r, err := pb.NewLeaseClient(s).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: int64(id)})
+			leases[i] = lease.Lease{ID: id, TTLSeconds: r.GetGrantedTTL()}
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, fmt.Errorf("read the source's leases: %w", err)
+	}
+	return slices.DeleteFunc(leases, func(l lease.Lease) bool { return l.TTLSeconds <= 0 || l.ID == 0 }), nil
+}
+
+// isAuthCurrent reports whether the replica has the source's users and roles.
+func (s *session) isAuthCurrent(ctx context.Context) (bool, error) {
+	r, err := pb.NewAuthClient(s.src).AuthStatus(ctx, &pb.AuthStatusRequest{})
+	if err != nil {
+		return false, fmt.Errorf("read the source's auth status: %w", err)
+	}
+	local := s.k.Keyspace().Auth()
+	return local.Enabled() == r.Enabled && local.Revision() == max(r.AuthRevision, 1), nil
+}
+
+// syncAuth copies the users and roles after a change. It needs a snapshot, because no other RPC of etcd returns
+// password hashes.
+func (s *session) syncAuth(ctx context.Context) error {
+	if current, err := s.isAuthCurrent(ctx); current || err != nil {
+		return err
+	}
+	s.log.Info("the source's users or roles have changed; copying them from a snapshot")
+	return s.withSnapshot(ctx, func(_ *etcdsnap.File, _ etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
+		return s.proposeAuth(ctx, data)
+	})
+}
+
+func (s *session) proposeAuth(ctx context.Context, d etcdsnap.KeyspaceData) error {
+	c, err := state.NewReplicaAuthCommand(s.id, d.AuthEnabled, d.AuthRevision, d.Users, d.Roles)
+	if err != nil {
+		return err
+	}
+	return s.k.propose(ctx, c)
+}

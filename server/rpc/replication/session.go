@@ -1,0 +1,172 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	// minRetryDelay and maxRetryDelay bound the wait after a failed session.
+	minRetryDelay, maxRetryDelay = 50 * time.Millisecond, 2 * time.Second
+	// refusalRetryDelay is the wait after a refusal. Each retry may cost the source a snapshot.
+	refusalRetryDelay = time.Minute
+	// stallTimeout is how long a source may send nothing while the replica waits for its data.
+	stallTimeout = time.Minute
+	// maxErrorBytes limits an error message in the replication state.
+	maxErrorBytes = 2048
+)
+
+var (
+	// errSessionEnded means that the session has nothing left to do, or that another one has taken over.
+	errSessionEnded = errors.New("the replication session has ended")
+	// errMustResync means that the replica can continue only from a new snapshot.
+	errMustResync = errors.New("the replica must resynchronize")
+)
+
+// session replicates one keyspace over one connection, until anything fails.
+type session struct {
+	*Manager
+	k   keyspace
+	log *slog.Logger
+	// id is the value of state.Replication.Session while this session owns the keyspace.
+	id  uint64
+	src *source
+	// needsResync is set until the session has replaced the data of a replica that fell too far behind.
+	needsResync bool
+	// sourceKeyspaceIDs holds the IDs that the source's keyspaces had when followKeyspace last verified them.
+	sourceKeyspaceIDs map[string]uint32
+}
+
+// runSessions runs one session after another, as long as k is a replica and this member leads it.
+func (m *Manager) runSessions(ctx context.Context, k keyspace) {
+	delay, needsResync := minRetryDelay, false
+	for ctx.Err() == nil && isLeadingReplica(k) {
+		s := &session{Manager: m, k: k, log: m.opts.Logger.With("keyspace", k.name()), needsResync: needsResync, sourceKeyspaceIDs: map[string]uint32{}}
+		began := time.Now()
+		err := s.run(ctx)
+		if time.Since(began) > requestTimeout {
+			delay = minRetryDelay
+		}
+		wait := delay
+		switch needsResync = s.needsResync; {
+		case ctx.Err() != nil || errors.Is(err, errSessionEnded) || errors.Is(err, state.ErrStaleReplication):
+			needsResync, wait = false, 0
+		case errors.Is(err, errMustResync):
+			s.log.Warn("replica is resynchronizing from a new snapshot", "reason", err)
+			needsResync = true
+		case isRefusal(err):
+			wait = refusalRetryDelay
+			fallthrough
+		default:
+			s.recordError(ctx, err)
+		}
+		_ = sleep(ctx, minRetryDelay) // the loop checks ctx
+		s.waitWhileOwner(ctx, wait-minRetryDelay)
+		delay = min(2*delay, maxRetryDelay)
+	}
+}
+
+func isLeadingReplica(k keyspace) bool {
+	return k.Status().IsLeader() && k.replication().IsReplica() && !k.Keyspace().IsDeleted()
+}
+
+func (s *session) isOwner() bool { return isLeadingReplica(s.k) && s.k.replication().Session == s.id }
+
+// waitWhileOwner waits for d, or less if an administrator or a new leader changes the replica.
+func (s *session) waitWhileOwner(ctx context.Context, d time.Duration) {
+	for end := time.Now().Add(d); s.isOwner() && time.Now().Before(end) && ctx.Err() == nil; {
+		_ = sleep(ctx, min(time.Until(end), pollInterval)) // the loop checks ctx
+	}
+}
+
+// update is like keyspace.update, but fails if another session has taken over.
+func (s *session) update(ctx context.Context, change func(*state.Replication) error) error {
+	return s.k.update(ctx, func(r *state.Replication) error {
+		if r.Session != s.id || !r.IsReplica() {
+			return errSessionEnded
+		}
+		return change(r)
+	})
+}
+
+// recordError publishes err, which may be nil, as the replica's current problem.
+func (s *session) recordError(ctx context.Context, err error) {
+	text := errorText(err)
+	if text == s.k.replication().Error {
+		return
+	}
+	if err != nil {
+		s.log.Warn("replication failed; will retry", "error", err)
+	}
+	// If this fails too, the next attempt records its own result.
+	_ = s.update(ctx, func(r *state.Replication) error { r.Error = text; return nil })
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	return strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "?")
+}
+
+// endSession makes the current session's commands fail. It also abandons a promotion attempt, whose fence the
+// next session removes.
+func endSession(r *state.Replication) {
+	if r.Session = 0; r.Phase == state.PhasePromoting {
+		r.Phase = state.PhaseFollowing
+	}
+}
+
+func (s *session) run(ctx context.Context) error {
+	var claimed state.Replication
+	err := s.k.update(ctx, func(r *state.Replication) error {
+		if !r.IsReplica() {
+			return errSessionEnded
+		}
+		endSession(r)
+		r.Session = r.Version + 1
+		s.id, claimed = r.Session, *r
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("start a replication session: %w", err)
+	}
+	if s.src, err = s.connect(ctx, s.k, &claimed); err != nil {
+		return err
+	}
+	defer s.src.close()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		s.waitWhileOwner(ctx, math.MaxInt64/2)
+		return errSessionEnded
+	})
+	g.Go(func() error {
+		if _, err := removeOwnFences(ctx, s.src, &claimed); err != nil {
+			return err
+		}
+		if claimed.Phase != state.PhaseFollowing || s.needsResync {
+			if err := s.load(ctx); err != nil {
+				return err
+			}
+			s.needsResync = false
+		}
+		// Compact first, because that may free the space that the next events need.
+		if err := s.syncCompaction(ctx); err != nil {
+			return err
+		}
+		g.Go(func() error { return s.trackLag(ctx) })
+		g.Go(func() error { return s.pollAndPromote(ctx) })
+		return s.follow(ctx)
+	})
+	return g.Wait()
+}

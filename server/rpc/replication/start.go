@@ -1,0 +1,142 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	maxEndpoints = 16
+	// maxSourceBytes limits a source's configuration, which is rewritten whenever the replica records its lag.
+	maxSourceBytes = 64 << 10
+)
+
+var errHasData = errors.New("the keyspace cannot become a replica without losing its data")
+
+type startOptions struct {
+	// config lacks the fields that start reads from the source.
+	config                *state.ReplicaSource
+	discardDataAtRevision int64
+	parentID              uint64
+}
+
+func parseSource(s *metastorepb.ReplicaSource) (*state.ReplicaSource, error) {
+	if n := len(s.GetEndpoints()); n == 0 || n > maxEndpoints {
+		return nil, fmt.Errorf("the source has %d endpoints; expected 1 to %d", n, maxEndpoints)
+	}
+	if size := proto.Size(s); size > maxSourceBytes {
+		return nil, fmt.Errorf("the source's endpoints, CA bundle and credentials have %d bytes; the limit is %d", size, maxSourceBytes)
+	}
+	if s.Keyspace != "" && s.Keyspace != defaultKeyspaceName {
+		if err := state.CheckKeyspaceName(s.Keyspace); err != nil {
+			return nil, fmt.Errorf("source keyspace: %w", err)
+		}
+	}
+	c := &state.ReplicaSource{Keyspace: s.Keyspace, CA: s.Ca, Cert: s.Cert, Key: s.Key, Username: s.Username, Password: s.Password, Tag: s.Tag}
+	for _, endpoint := range s.Endpoints {
+		endpoint = strings.TrimSpace(endpoint)
+		if _, _, err := parseEndpoint(c, endpoint); err != nil {
+			return nil, err
+		}
+		c.Endpoints = append(c.Endpoints, endpoint)
+	}
+	return c, nil
+}
+
+// inspect verifies that a replica could follow and fence the source, and describes it.
+func (s *source) inspect(ctx context.Context) (*metastorepb.FenceUpdateResponse, error) {
+	if _, err := pb.NewAuthClient(s).UserList(ctx, &pb.AuthUserListRequest{}); err != nil {
+		return nil, errNeedsRoot(err)
+	}
+	info, err := s.updateFences(ctx, &metastorepb.FenceUpdateRequest{})
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("inspect the source: %w", err)
+	case info.IsReplica:
+		return nil, errSourceIsReplica
+	case info.Keyspace != "":
+		return info, nil
+	}
+	var header metadata.MD
+	r, err := pb.NewMaintenanceClient(s).Status(ctx, &pb.StatusRequest{}, grpc.Header(&header))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("read the source's status: %w", err)
+	case len(header.Get("metastore-version")) > 0:
+		// Its operator would disarm a CORRUPT alarm, and thus remove the fence.
+		return nil, fmt.Errorf("the source runs MetaStore %s, which cannot be fenced; upgrade it first", header.Get("metastore-version")[0])
+	case s.keyspace != "":
+		return nil, fmt.Errorf("the source keyspace is %q, but the source is etcd, which has no keyspaces", s.keyspace)
+	case slices.ContainsFunc([]string{"3.0.", "3.1.", "3.2.", "3.3.", "3.4."}, func(v string) bool { return strings.HasPrefix(r.Version, v) }):
+		return nil, fmt.Errorf("the source runs etcd %s; a replica requires v3.5 or later", r.Version)
+	}
+	return info, nil
+}
+
+// start makes k a replica of src, or updates its configuration if it already is one.
+func (m *Manager) start(ctx context.Context, k keyspace, src *source, o startOptions) error {
+	info, err := src.inspect(ctx)
+	if err != nil {
+		return err
+	}
+	c := o.config
+	c.ClusterID, c.AllKeyspaces = src.clusterID, k.tenant == nil && c.Keyspace == "" && info.Keyspace == defaultKeyspaceName
+	return k.updateAtRevision(ctx, func(r *state.Replication) (rev int64, err error) {
+		rev = k.rev()
+		discard := o.discardDataAtRevision == rev && r.Phase != state.PhaseLoading
+		if r.IsReplica() && !discard {
+			if c.ClusterID != r.Source.ClusterID {
+				return 0, fmt.Errorf("%w; to follow it anyway, discard the replica's data at revision %d", errDifferentCluster(c.ClusterID, r.Source.ClusterID), rev)
+			}
+			endSession(r)
+			r.Source, r.ParentID, r.Error = c, o.parentID, ""
+			return 0, nil
+		}
+		if err := checkNoForeignFence(&state.Replication{}, info.Fences); err != nil {
+			return 0, err
+		}
+		next := state.Replication{
+			Version: r.Version, Phase: state.PhaseStarting, Source: c, ID: 1 + rand.Uint64N(1<<62), ParentID: o.parentID,
+			DiscardKeyspaces: discard, Cancelable: !r.IsReplica() || r.Cancelable, StartedAtUnixMillis: time.Now().UnixMilli(),
+			Promotion: r.Promotion, Fences: r.Fences,
+		}
+		switch {
+		case info.PromotedWith != 0 && slices.Contains(r.Fences, info.PromotedWith):
+			// The source took over from this keyspace and has all of its revisions, so no snapshot is needed.
+			next.Phase, next.Cancelable, next.Promotion, next.Fences = state.PhaseFollowing, false, nil, nil
+		case !discard:
+			err = checkUnused(k.Keyspace(), rev)
+		}
+		*r = next
+		return rev, err
+	})
+}
+
+// checkUnused returns an error if replacing the keyspace's data could lose anything.
+func checkUnused(k *state.Keyspace, rev int64) error {
+	keys, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true})
+	if err != nil {
+		return err
+	}
+	users, reason := len(k.Auth().UserNames())+len(k.Auth().RoleNames()), "it was promoted"
+	if keys.Count > 0 || k.Leases().Len() > 0 || users > 0 {
+		reason = fmt.Sprintf("it has %d keys, %d leases, and %d users and roles", keys.Count, k.Leases().Len(), users)
+	} else if k.Replication().Promotion == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %s; to replace them, stop its clients and discard its data at revision %d", errHasData, reason, rev)
+}
