@@ -70,7 +70,7 @@ func startWithKeyspaces(t *testing.T, names ...string) *Node {
 // default keyspace. No response may contain their data, and their data must not change.
 func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 	t.Parallel()
-	n := startWithKeyspaces(t, "a", "b")
+	n := startWithKeyspaces(t, "a", "b", "fenced")
 	victims := map[string]*clientv3.Client{"b." + keyspaceDomain: nil, "127.0.0.1": nil}
 	before := map[string]string{}
 	for host := range victims {
@@ -79,7 +79,7 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 		fillSecrets(t, c)
 		before[host] = describeKeyspace(t, c)
 	}
-	a := clientFor(t, n, "a."+keyspaceDomain)
+	a, fenced := clientFor(t, n, "a."+keyspaceDomain), clientFor(t, n, "fenced."+keyspaceDomain)
 	calls := 0
 	protoregistry.GlobalFiles.RangeFiles(func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
@@ -89,9 +89,13 @@ func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 			default:
 				continue
 			}
+			tenant := a
+			if s.Name() == "Fences" {
+				tenant = fenced // a fence would make the tenant's other RPCs fail before they reach any data
+			}
 			for j := range s.Methods().Len() {
 				for choice := range 4 {
-					tryCall(t, n, a.ActiveConnection(), s.Methods().Get(j), choice)
+					tryCall(t, n, tenant.ActiveConnection(), s.Methods().Get(j), choice)
 				}
 				calls++
 			}
@@ -147,7 +151,8 @@ func describeKeyspace(t *testing.T, c *clientv3.Client) string {
 	role, err3 := c.RoleGet(ctx, "name")
 	lease, err4 := c.TimeToLive(ctx, secretLease, clientv3.WithAttachedKeys())
 	alarms, err5 := c.AlarmList(ctx)
-	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
+	_, err6 := c.Get(ctx, "name") // fails in a fenced keyspace
+	if err := errors.Join(err1, err2, err3, err4, err5, err6); err != nil {
 		t.Fatal(err)
 	}
 	return fmt.Sprintf("revision %d, hash %x, roles %v, permissions %v, keys of the lease %q of %d s, alarms %v",
@@ -160,8 +165,8 @@ func tryCall(t *testing.T, n *Node, conn *grpc.ClientConn, m protoreflect.Method
 	t.Helper()
 	// Use a short timeout, because some RPCs never return.
 	patience := time.Second
-	// Of MetaStore's own services, a tenant may use only the change feed.
-	refused := strings.HasPrefix(string(m.FullName()), "metastore.v1") && m.Parent().Name() != "Changes"
+	// Of MetaStore's own services, a tenant may use only the change feed and the fences of its own keyspace.
+	refused := strings.HasPrefix(string(m.FullName()), "metastore.v1") && m.Parent().Name() != "Changes" && m.Parent().Name() != "Fences"
 	if refused {
 		patience = time.Minute
 	}
