@@ -110,6 +110,10 @@ control-plane-image: image
 	@bin/mkimage -o dist/control-plane.tar -t $(KUBE_IMAGE) -link /usr/local/bin/kube-apiserver=/usr/local/bin/kube \
 	  $(METASTORE_CACHE)/kubernetes/bin/kube:/usr/local/bin/kube $(METASTORE_CACHE)/kubernetes/bin/etcd:/usr/local/bin/etcd
 
+.PHONY: demo-migration
+demo-migration: control-plane-image ## move two kube-apiservers from a three-member etcd to MetaStore while clients write and watch; KEEP=1 leaves them running
+	@MORE_IMAGES=dist/control-plane.tar KUBE_IMAGE=$(KUBE_IMAGE) E2E_PROCS=1 E2E_FOCUS='A control plane on etcd' $(MAKE) e2e
+
 .PHONY: tenants
 tenants: control-plane-image ## run TENANTS (10) Kubernetes control planes on keyspaces of one cluster, disrupt some of them, and compare their resource usage with a dedicated etcd; KEEP=1 leaves them running
 	@command -v curl >/dev/null || hack/build/apt.sh curl
@@ -293,6 +297,11 @@ CGROUP ?=
 large: packages ## load, compact, read, scan and restart a member with KEYS keys (10,000,000) and MIB MiB of memory (1024); STORAGE_ENGINE= defaults to rocksdb; CGROUP= as for overload
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestLarge' -v -timeout 0 -count=1 \
 	  -large.keys=$(or $(KEYS),10000000) -overload.mib=$(or $(MIB),1024) -overload.cgroup=$(CGROUP) -member.engine=$(or $(STORAGE_ENGINE),rocksdb)
+
+.PHONY: replica-bench
+replica-bench: packages kube-assets ## measure a replica's lag at 5,000 writes/s, and the write pause of its promotion, with each of SIZES_MIB (100 and 1000) in etcd
+	@for size in $(or $(SIZES_MIB),100 1000); do $(WITH_ROCKSDB) env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets go test -tags $(ROCKSDB_TAGS) ./server/test/system \
+	  -run 'TestReplicaUnderLoad' -v -timeout 0 -count=1 -replica.mib=$$size -member.engine=rocksdb || exit; done
 
 .PHONY: large-kubernetes
 large-kubernetes: packages kube-assets ## start kube-apiserver on PODS pods (150,000) in a member with 1 GiB while writes continue, with paged lists and with RangeStream

@@ -95,8 +95,7 @@ var _ = Describe("Control planes on keyspaces", longRunning, func() {
 	}, NodeTimeout(15*time.Minute))
 })
 
-// newTenant creates a keyspace and a service account key, and applies config/samples/keyspace_apiserver.yaml
-// with the given name and the image in KUBE_IMAGE.
+// newTenant creates a keyspace, and starts an API server on it.
 func newTenant(ctx context.Context, host *cluster, name string) *tenant {
 	GinkgoHelper()
 	quota := resource.MustParse("256Mi")
@@ -106,21 +105,28 @@ func newTenant(ctx context.Context, host *cluster, name string) *tenant {
 			ClusterRef: v1alpha1.KeyspaceClusterRef{Name: host.key.Name}, Quota: &quota, DeletionPolicy: v1alpha1.KeyspaceDelete,
 		},
 	})).To(Succeed())
+	return startAPIServer(ctx, host.key.Namespace, name)
+}
+
+// startAPIServer creates a service account key, and applies config/samples/keyspace_apiserver.yaml with the given
+// name, the image in KUBE_IMAGE, and the given pairs of old and new text.
+func startAPIServer(ctx context.Context, namespace, name string, replacements ...string) *tenant {
+	GinkgoHelper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	Expect(err).NotTo(HaveOccurred())
 	Expect(env.client.Create(ctx, &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Namespace: host.key.Namespace, Name: name + "-service-account"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name + "-service-account"},
 		Data:       map[string][]byte{"sa.key": pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})},
 	})).To(Succeed())
 	sample, err := os.ReadFile(filepath.Join("..", "config", "samples", "keyspace_apiserver.yaml"))
 	Expect(err).NotTo(HaveOccurred())
-	manifest := strings.ReplaceAll(string(sample), "blue", name)
+	manifest := strings.NewReplacer(append(replacements, "blue", name)...).Replace(string(sample))
 	before, rest, _ := strings.Cut(manifest, "image: ")
 	_, rest, found := strings.Cut(rest, "\n")
 	Expect(found).To(BeTrue(), "the sample has no image")
-	_, err = env.runKubectl(ctx, before+"image: "+os.Getenv("KUBE_IMAGE")+"\n"+rest, "-n", host.key.Namespace, "apply", "-f", "-")
+	_, err = env.runKubectl(ctx, before+"image: "+os.Getenv("KUBE_IMAGE")+"\n"+rest, "-n", namespace, "apply", "-f", "-")
 	Expect(err).NotTo(HaveOccurred())
-	return &tenant{namespace: host.key.Namespace, name: name}
+	return &tenant{namespace: namespace, name: name}
 }
 
 func (t *tenant) keyspace(ctx context.Context) *v1alpha1.MetaStoreKeyspace {
@@ -144,6 +150,12 @@ func (t *tenant) awaitServing(ctx context.Context) {
 		k := t.keyspace(ctx)
 		g.Expect(meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue(), "%s: %+v", t.name, k.Status.Conditions)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
+	t.awaitAPIServer(ctx)
+}
+
+// awaitAPIServer waits until the API server is ready, and connects to it.
+func (t *tenant) awaitAPIServer(ctx context.Context) {
+	GinkgoHelper()
 	Eventually(func(ctx context.Context) (bool, error) {
 		var pods corev1.PodList
 		err := env.client.List(ctx, &pods, client.InNamespace(t.namespace), client.MatchingLabels{"control-plane": t.name})

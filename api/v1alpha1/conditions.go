@@ -60,6 +60,13 @@ const (
 	ConditionBackupCurrent = "BackupCurrent"
 )
 
+// Condition types of a MetaStoreCluster and MetaStoreKeyspace.
+const (
+	// ConditionReplicating is True while the store follows a source. It is absent unless spec.replicaOf is set,
+	// or the store is a replica, was one, or is fenced.
+	ConditionReplicating = "Replicating"
+)
+
 // Condition types of a MetaStoreKeyspace.
 const (
 	// ConditionIsolated is True if only the keyspace's own clients can access it.

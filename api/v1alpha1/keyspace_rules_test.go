@@ -25,6 +25,8 @@ func init() {
 		{keyspace, "with a restore after all", nil, lines("bootstrap: {restore: r}"), lines("bootstrap was not set and cannot be changed")},
 		{keyspace, "with another restore", lines("bootstrap: {restore: r}"), lines("bootstrap.restore: s"), lines("bootstrap was set and cannot be changed")},
 		{keyspace, "without its restore", lines("bootstrap: {restore: r}"), lines("bootstrap: -"), lines("bootstrap was set and cannot be changed")},
+		{keyspace, "that becomes a replica", nil, lines("replicaOf: {endpoints: ['https://old:2379'], keyspace: blue, credentialsSecretRef: {name: old}}"), nil},
+		{keyspace, "with a password in a URL", lines("replicaOf: {endpoints: ['https://a@old:2379']}"), nil, lines("replicaOf.endpoints has https://a@old:2379")},
 		{keyspace, "with other limits", nil, lines("quota: 2Gi", "history: 5m"), nil},
 	}...)
 }

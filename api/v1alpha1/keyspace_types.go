@@ -32,6 +32,12 @@ type KeyspacesSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(d, d.matches('^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?([.][a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*[.][a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))",messageExpression="'keyspaces.domains has %s; must be lower-case DNS names such as stores.example.org'.format([self.filter(d, !d.matches('^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?([.][a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*[.][a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))[0]])"
 	Domains []string `json:"domains,omitempty"`
 
+	// AllowReplicas allows MetaStoreKeyspaces to set spec.replicaOf. Their owners can then make the members
+	// connect to any address, and send it credentials from any Secret in their own namespace.
+	//
+	// +optional
+	AllowReplicas bool `json:"allowReplicas,omitempty"`
+
 	// Limits caps what a MetaStoreKeyspace can request. If unset, there are no caps.
 	//
 	// +optional
@@ -146,6 +152,13 @@ type MetaStoreKeyspaceSpec struct {
 	//
 	// +optional
 	Bootstrap *KeyspaceBootstrap `json:"bootstrap,omitempty"`
+
+	// ReplicaOf makes the keyspace a replica of etcd or of another keyspace, to move it without downtime. The
+	// cluster must set spec.keyspaces.allowReplicas. Removing the field does not promote the replica, and
+	// setting it has no effect on a promoted one.
+	//
+	// +optional
+	ReplicaOf *ReplicaSpec `json:"replicaOf,omitempty"`
 
 	// Quota is the maximum data size. Above it, puts are rejected until data is deleted or the quota is
 	// raised. Defaults to 25% of the cluster's quota.
@@ -276,8 +289,13 @@ type MetaStoreKeyspaceStatus struct {
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
 
-	// Conditions are Ready and Isolated, plus Reconciling or Stalled while they apply. The message of Ready
-	// gives the current state and the next step.
+	// Replica is the state of replication. It is set whenever the Replicating condition is known.
+	//
+	// +optional
+	Replica *ReplicaStatus `json:"replica,omitempty"`
+
+	// Conditions are Ready and Isolated, plus Replicating, Reconciling or Stalled while they apply. The message
+	// of Ready gives the current state and the next step.
 	//
 	// +optional
 	// +listType=map

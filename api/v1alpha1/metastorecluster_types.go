@@ -70,6 +70,7 @@ const (
 // +kubebuilder:validation:XValidation:rule="!has(self.server) || !has(self.server.quotaBackendBytes) || quantity(string(self.server.quotaBackendBytes)).compareTo(quantity(string(self.storage.size))) <= 0",messageExpression="'server.quotaBackendBytes is %s; must be at most storage.size, which is %s'.format([self.server.quotaBackendBytes, self.storage.size])",fieldPath=".server"
 // +kubebuilder:validation:XValidation:rule="has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)",messageExpression="'bootstrap %s and cannot be changed; this cluster of %s members has already been created'.format([has(oldSelf.bootstrap) ? 'was set' : 'was not set', self.replicas])",fieldPath=".bootstrap"
 // +kubebuilder:validation:XValidation:rule="!has(self.deletionPolicy) || self.deletionPolicy != 'BackupThenDelete' || has(self.deletionBackup)",messageExpression="'deletionPolicy is %s but deletionBackup is not set; set it to configure the final backup'.format([self.deletionPolicy])",fieldPath=".deletionPolicy"
+// +kubebuilder:validation:XValidation:rule="!has(self.replicaOf) || !has(self.replicaOf.credentialsSecretRef) || has(self.auth)",messageExpression="'replicaOf.credentialsSecretRef is %s but auth is not set; a replica has the users of its source, so set auth to a Secret with that root password'.format([self.replicaOf.credentialsSecretRef.name])",fieldPath=".replicaOf"
 type MetaStoreClusterSpec struct {
 	// Replicas is the number of voting members: 1, 3, 5 or 7. An even number
 	// tolerates no more failures than the odd one below it.
@@ -165,6 +166,14 @@ type MetaStoreClusterSpec struct {
 	//
 	// +optional
 	Keyspaces *KeyspacesSpec `json:"keyspaces,omitempty"`
+
+	// ReplicaOf makes the cluster a replica of etcd or of another cluster, to migrate without downtime or to
+	// keep a standby. Until the promotion, the cluster has the source's users, and auth only tells the operator
+	// their root password. Removing the field does not promote the replica, and setting it has no effect on a
+	// promoted one.
+	//
+	// +optional
+	ReplicaOf *ReplicaSpec `json:"replicaOf,omitempty"`
 
 	// Update configures how changes are rolled out to members.
 	//

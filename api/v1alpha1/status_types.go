@@ -166,6 +166,11 @@ type MetaStoreClusterStatus struct {
 	// +optional
 	Groups *GroupsStatus `json:"groups,omitempty"`
 
+	// Replica is the state of replication. It is set whenever the Replicating condition is known.
+	//
+	// +optional
+	Replica *ReplicaStatus `json:"replica,omitempty"`
+
 	// Conditions of the cluster. Ready is True when the cluster is serving and matches its spec. Stalled is
 	// True while it needs manual intervention. Their messages give the details.
 	//

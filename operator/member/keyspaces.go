@@ -30,6 +30,7 @@ const MaxClientCABytes = metastorepb.MaxClientCABytes
 // KeyspaceAdmin manages the keyspaces of a cluster. Its requests need cluster administrator permissions. All
 // methods are safe for concurrent use.
 type KeyspaceAdmin interface {
+	ReplicaAdmin
 	// GetKeyspace returns the named keyspace, or else ErrKeyspaceNotFound or ErrKeyspaceDeleted. It requires a
 	// quorum.
 	GetKeyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error)

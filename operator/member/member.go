@@ -1,6 +1,6 @@
 // Package member is the operator's client for the members of a cluster. It reads their status and the member
 // list, changes membership and leadership, runs maintenance, and manages authentication, keyspaces, Raft
-// groups and feature levels.
+// groups, replicas and feature levels.
 //
 // Every call is bounded by a timeout in Options, and Observe costs one timeout regardless of how many members
 // are down. A member list is either linearizable or absent, so the planner never sees a stale list from a
@@ -172,6 +172,7 @@ func (v ClusterView) WriteFingerprint() string {
 type Client interface {
 	AuthAdmin
 	RaftGroupAdmin
+	ReplicaAdmin
 	UpgradeAdmin
 	// Observe fetches the status, the member list and the authentication state from all endpoints
 	// concurrently.

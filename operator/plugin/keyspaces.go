@@ -76,6 +76,9 @@ func buildKeyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.Live
 		if ready.Status == metav1.ConditionTrue {
 			state = "Ready"
 		}
+		if replicating := advice.FindCondition(o.Status.Conditions, v1alpha1.ConditionReplicating); replicating.Status != "" {
+			state += " (" + describeReplication(replicating, o.Status.Replica) + ")"
+		}
 		i := slices.IndexFunc(live, func(k advice.LiveKeyspace) bool { return k.Name == o.Status.Keyspace })
 		if i < 0 {
 			t.addRow(object, cellOrDash(o.Status.Keyspace), emptyCell, emptyCell, fmt.Sprint(o.Status.Revision), formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)

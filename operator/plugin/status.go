@@ -55,6 +55,9 @@ func buildStatusSummaryTable(f *advice.ObservedCluster) (t textTable) {
 		t.addRow("Placement", "AT RISK: "+spread.Message)
 	}
 	t.addRow("Data", describeDataSize(&c.Status))
+	if replicating := f.Condition(v1alpha1.ConditionReplicating); replicating.Status != "" {
+		t.addRow("Replication", describeReplication(replicating, c.Status.Replica)+": "+replicating.Message)
+	}
 	t.addRow("Alarms", describeAlarms(f))
 	t.addRow("Certificates", describeCertificates(c.Status.TLS))
 	t.addRow("Last backup", describeLastBackup(c.Status.LastBackup))
@@ -85,6 +88,16 @@ func describeClusterState(f *advice.ObservedCluster) string {
 		return fmt.Sprintf("DOWN (%s), no quorum", ready.Reason)
 	}
 	return fmt.Sprintf("unknown (%s)", ready.Reason)
+}
+
+func describeReplication(replicating metav1.Condition, status *v1alpha1.ReplicaStatus) string {
+	switch {
+	case status == nil || status.LagSeconds == nil || replicating.Status == metav1.ConditionUnknown:
+		return replicating.Reason
+	case *status.LagSeconds == 0:
+		return replicating.Reason + ", lag under 5s"
+	}
+	return fmt.Sprintf("%s, lag %s", replicating.Reason, time.Duration(*status.LagSeconds)*time.Second)
 }
 
 func describeDataSize(status *v1alpha1.MetaStoreClusterStatus) string {

@@ -21,6 +21,7 @@ import (
 
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 // restoreAt restores a keyspace through the client's endpoint.
@@ -281,5 +282,23 @@ func TestTenantRestoreAfterAbandonedRestore(t *testing.T) {
 	defer cancel()
 	if _, err := restoreAt(ctx, a, &metastorepb.KeyspaceImportRequest{Restore: true}, file); err != nil {
 		t.Errorf("the restore: %v", err)
+	}
+}
+
+// A restore must not replace a keyspace that was fenced in the meantime with a writable one.
+func TestRestoreKeepsFence(t *testing.T) {
+	t.Parallel()
+	n := startWithKeyspaces(t, "a")
+	defer n.raftGroups.BeginImport("a")()
+	target, err := n.raftGroups.BeginRestore(t.Context(), auth.Identity{}, "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	fences := metastorepb.NewFencesClient(clientFor(t, n, "a."+keyspaceDomain).ActiveConnection())
+	if _, err := fences.Update(t.Context(), &metastorepb.FenceUpdateRequest{Add: 7}); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.raftGroups.FinishRestore(t.Context(), auth.Identity{}, target); !errors.Is(err, state.ErrFenced) {
+		t.Errorf("got %v, want %v", err, state.ErrFenced)
 	}
 }

@@ -74,7 +74,11 @@ func (s *Server) forwardWrite(ctx context.Context, identity auth.Identity, reque
 		return nil, true, err
 	}
 	k := s.backend.Keyspace()
-	if k.Auth().Enabled() && k.Auth().CheckAdmin(identity) != nil {
+	isRoot := k.Auth().Enabled() && k.Auth().CheckAdmin(identity) == nil
+	if k.Replication().AuthStale && !isRoot {
+		return nil, true, status.Error(codes.Unavailable, "the replica cannot authorize writes, because it failed to copy its source's users and roles; see metastore replica status")
+	}
+	if k.Auth().Enabled() && !isRoot {
 		// The permission to use a lease depends on the keys that the source has attached to it.
 		if err := s.replicas.ReadBarrier(ctx, s.backend); err != nil {
 			return nil, true, err
@@ -125,8 +129,8 @@ func (h *callMetadata) routeByKeyspaceHeader(ctx context.Context) {
 	names := metadata.ValueFromIncomingContext(ctx, metastorepb.KeyspaceHeader)
 	switch {
 	case len(names) == 0 || h.routeErr != nil:
-	case h.isTenantKeyspace:
-		h.routeErr = status.Errorf(codes.PermissionDenied, "the %s header is allowed only on the endpoints of the default keyspace", metastorepb.KeyspaceHeader)
+	case h.isTenantKeyspace || isGatewayCall(ctx): // the gateway presents the member's certificate, not the client's
+		h.routeErr = status.Errorf(codes.PermissionDenied, "the %s header is allowed only on the gRPC endpoints of the default keyspace", metastorepb.KeyspaceHeader)
 	default:
 		h.keyspaceName, h.isTenantKeyspace, h.hasKeyspaceHeader = names[0], true, true
 	}

@@ -138,6 +138,26 @@ spec:
         summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} had {{ $value | humanize }} requests rejected in 10 minutes."
         description: "Its clients exceed its limits. Check for a client in a retry loop, or raise the limits with metastore keyspace set. On Kubernetes, raise them in the MetaStoreKeyspace."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorekeyspacerefused
+    - alert: MetaStoreReplicaLagging
+      expr: |-
+        min by (namespace, cluster, keyspace) (metastore_keyspace_replica_lag_seconds{job="metastore"}) > 30
+      for: 5m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} behind its source."
+        description: "A forced promotion would lose the writes of that period. For the cause, see the Replicating condition, or run metastore replica status."
+        runbook_url: https://metastore.io/docs/monitoring.md#metastorereplicalagging
+    - alert: MetaStoreReplicaFailing
+      expr: |-
+        min by (namespace, cluster, keyspace) (metastore_keyspace_replica_failing{job="metastore"}) > 0
+      for: 5m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} fails to replicate its source."
+        description: "For the cause, see the Replicating condition, or run metastore replica status."
+        runbook_url: https://metastore.io/docs/monitoring.md#metastorereplicafailing
     - alert: MetaStoreFilesNear
       expr: |-
         process_open_fds{job="metastore"} / process_max_fds{job="metastore"} > 0.8

@@ -62,6 +62,28 @@ tests:
       summary: Keyspace a of n/c uses 95% of its quota.,
       description: 'Puts are rejected once the quota is reached. Raise the quota with metastore keyspace set, or compact its history. On Kubernetes, raise spec.quota of the MetaStoreKeyspace.',
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorekeyspacefull'}}]
+- name: a replica that has lost its source, and a current one with a partitioned member
+  interval: 1m
+  input_series:
+  - {series: 'metastore_keyspace_replica_lag_seconds{job="metastore", namespace="n", cluster="c", pod="c-0", keyspace="a"}', values: '0+60x30'}
+  - {series: 'metastore_keyspace_replica_failing{job="metastore", namespace="n", cluster="c", pod="c-0", keyspace="a"}', values: '0 1x30'}
+  - {series: 'metastore_keyspace_replica_lag_seconds{job="metastore", namespace="n", cluster="c", pod="c-0", keyspace="b"}', values: '1x30'}
+  - {series: 'metastore_keyspace_replica_lag_seconds{job="metastore", namespace="n", cluster="c", pod="c-1", keyspace="b"}', values: '0+60x30'}
+  - {series: 'metastore_keyspace_replica_failing{job="metastore", namespace="n", cluster="c", pod="c-0", keyspace="b"}', values: '0x30'}
+  alert_rule_test:
+  - {eval_time: 5m, alertname: MetaStoreReplicaLagging, exp_alerts: []}
+  - eval_time: 10m
+    alertname: MetaStoreReplicaLagging
+    exp_alerts: [{exp_labels: {severity: warning, namespace: n, cluster: c, keyspace: a}, exp_annotations: {
+      summary: Keyspace a of n/c is 10m 0s behind its source.,
+      description: 'A forced promotion would lose the writes of that period. For the cause, see the Replicating condition, or run metastore replica status.',
+      runbook_url: 'https://metastore.io/docs/monitoring.md#metastorereplicalagging'}}]
+  - eval_time: 10m
+    alertname: MetaStoreReplicaFailing
+    exp_alerts: [{exp_labels: {severity: warning, namespace: n, cluster: c, keyspace: a}, exp_annotations: {
+      summary: Keyspace a of n/c fails to replicate its source.,
+      description: 'For the cause, see the Replicating condition, or run metastore replica status.',
+      runbook_url: 'https://metastore.io/docs/monitoring.md#metastorereplicafailing'}}]
 - name: a keyspace that two members refuse for half an hour, and one that is seldom refused
   interval: 1m
   input_series:

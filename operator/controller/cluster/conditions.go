@@ -57,6 +57,15 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionBackupCurrent)
 	}
 	ready := o.readyCondition(d, actErr, available, members, upToDate)
+	o.replica.SetCondition(&all, o.now)
+	replication := o.replica.Report()
+	awaitsReplica := replication.BlocksReady && ready.Status == metav1.ConditionTrue
+	if awaitsReplica {
+		ready = kube.FalseCondition(replication.Reason, replication.Message)
+		if !stalled {
+			reason, message, stalled = replication.Reason, replication.Message, replication.Stalled
+		}
+	}
 	if stalled && ready.Status == metav1.ConditionFalse {
 		// Copy the Stalled reason and message to the Ready condition, because they tell the user what to fix.
 		ready = kube.FalseCondition(reason, message)
@@ -76,6 +85,8 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 		set(v1alpha1.ConditionReconciling, kube.TrueCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case d.Operation != "":
 		set(v1alpha1.ConditionReconciling, kube.TrueCondition(d.Reason, d.Message))
+	case awaitsReplica:
+		set(v1alpha1.ConditionReconciling, kube.TrueCondition(replication.Reason, replication.Message))
 	default:
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionReconciling)
 	}

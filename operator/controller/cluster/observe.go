@@ -12,6 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/replica"
 	"metastore.io/metastore/operator/member"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
@@ -21,7 +22,8 @@ import (
 
 // observedCluster is what one reconcile knows about a cluster: its Kubernetes objects, the responses of its
 // members, and the state derived from both. It is read-only after observe returns, except that
-// reconcileNetworkPolicy, reconcileKeyspaceDNS and reconcileRaftGroups record their results in it.
+// reconcileNetworkPolicy, reconcileKeyspaceDNS, reconcileRaftGroups and applyReplicaSpec record their results
+// in it.
 type observedCluster struct {
 	now time.Time
 	// reader reads the Kubernetes objects. It normally uses the informer caches, but reads from the API
@@ -54,6 +56,7 @@ type observedCluster struct {
 	networkPolicy   networkPolicyState
 	keyspaceDNS     keyspaceDNSState
 	upgrade         upgradeState
+	replica         replica.Store
 	// raftGroupsStatus is the new status.groups, or nil if the operator does not manage the Raft groups.
 	raftGroupsStatus *v1alpha1.GroupsStatus
 	// podTemplateTLSModes holds the client and peer TLS modes that the pod template should have in this
@@ -125,6 +128,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	if err := r.buildPlannerState(ctx, o); err != nil {
 		return nil, err
 	}
+	o.observeReplica(ctx)
 	return o, nil
 }
 

@@ -5,9 +5,9 @@
 //
 // A reconcile executes at most one step, never sleeps, and updates the status even if the step failed. The
 // NetworkPolicy, the keyspace DNS names and the owners of the CA Secret are reconciled in addition to the
-// step, because no member depends on them. Upgrades are finished and Raft groups are balanced only when no
-// step is left. A reconcile writes nothing if nothing has changed, and the operator can be restarted between
-// any two API calls.
+// step, because no member depends on them. Upgrades are finished, Raft groups are balanced and
+// spec.replicaOf is applied only when no step is left. A reconcile writes nothing if nothing has changed, and the
+// operator can be restarted between any two API calls.
 //
 // Package controller registers the Reconciler with the manager. Package restore uses this package for the PVC
 // annotation through which a cluster and its restore coordinate, and for the members' image.
@@ -171,6 +171,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	r.reconcileKeyspaceDNS(ctx, o)
 	o.upgrade = r.finishUpgrade(ctx, o, d)
 	r.reconcileRaftGroups(ctx, o, d)
+	r.applyReplicaSpec(ctx, o, d)
 	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
@@ -190,7 +191,7 @@ func (r *Reconciler) requeueResult(o *observedCluster, d plan.Decision, actErr e
 		return ctrl.Result{}, nil
 	case d.IsWaiting() && !d.IsWaitOverdue(o.now):
 		return ctrl.Result{RequeueAfter: min(r.RequeueIntervals.WaitingPollInterval, max(r.RequeueIntervals.DelayAfterChange, d.WaitDeadline.Sub(o.now)))}, nil
-	case d.IsWaiting(), o.raftGroupChangePending():
+	case d.IsWaiting(), o.raftGroupChangePending(), o.replica.IsChanging():
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 	}
 	return ctrl.Result{RequeueAfter: r.RequeueIntervals.IdlePollInterval}, nil

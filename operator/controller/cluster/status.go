@@ -79,6 +79,7 @@ func (r *Reconciler) newStatus(o *observedCluster, d plan.Decision, actErr error
 		Alarms:             o.alarmStatuses(),
 		LastBackup:         o.lastBackupStatus(),
 		Groups:             o.raftGroupsStatus,
+		Replica:            o.replica.Status(),
 	}
 	if o.specErr == nil {
 		s.EffectiveTuning = o.effectiveTuning.DeepCopy()

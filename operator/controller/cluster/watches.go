@@ -53,6 +53,9 @@ func referencedSecretNames(c *v1alpha1.MetaStoreCluster) []string {
 	if a := c.Spec.Auth; a != nil {
 		out = append(out, resources.RootPasswordSecretName(c.Name), a.RootCredentialsSecretRef.Name)
 	}
+	if r := c.Spec.ReplicaOf; r != nil {
+		out = slices.Concat(out, secretRefNames(r.TLSSecretRef), secretRefNames(r.CredentialsSecretRef))
+	}
 	for _, e := range clientAndPeerCertRoles {
 		if source := certSource(c, e); source != nil {
 			out = append(out, secretRefNames(source.SecretRef)...)

@@ -99,9 +99,12 @@ func (n *callRecorder) calls() []string {
 	return slices.Clone(n.list)
 }
 
-func (n *callRecorder) access() member.Client { return recordingMembers{n} }
+func (n *callRecorder) access() member.Client { return recordingMembers{n.members, n} }
 
-type recordingMembers struct{ recorder *callRecorder }
+type recordingMembers struct {
+	member.ReplicaAdmin // fake members have no replicas to change
+	recorder            *callRecorder
+}
 
 func (c recordingMembers) Observe(ctx context.Context, e []string) member.ClusterView {
 	return c.recorder.members.Observe(ctx, e)

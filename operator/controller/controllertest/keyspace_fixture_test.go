@@ -187,7 +187,7 @@ func (f *keyspaceFixture) awaitKeyspace(name string) {
 
 // connectTo returns a client for the keyspace of Secret s that presents the client certificate in
 // certificate. The suite has no DNS for keyspace names, so the client always dials the member directly.
-func (f *keyspaceFixture) connectTo(s, certificate *corev1.Secret) *clientv3.Client {
+func (f *keyspaceFixture) connectTo(s, certificate *corev1.Secret, change ...func(*clientv3.Config)) *clientv3.Client {
 	GinkgoHelper()
 	config := clientv3.Config{
 		Endpoints: []string{string(s.Data["endpoint"])}, Logger: zap.NewNop(), DialTimeout: 20 * time.Second,
@@ -200,6 +200,9 @@ func (f *keyspaceFixture) connectTo(s, certificate *corev1.Secret) *clientv3.Cli
 		Expect(err).NotTo(HaveOccurred())
 		config.TLS = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{pair}}
 		Expect(config.TLS.RootCAs.AppendCertsFromPEM(s.Data["ca.crt"])).To(BeTrue())
+	}
+	for _, fn := range change {
+		fn(&config)
 	}
 	c, err := clientv3.New(config)
 	Expect(err).NotTo(HaveOccurred())

@@ -54,8 +54,12 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 }
 
 // notReadyReasonsAllowingBackup are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow a
-// backup: the keyspace is over its quota, or is waiting to be backed up before its deletion.
-var notReadyReasonsAllowingBackup = []string{v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceAwaitingFinalBackup, v1alpha1.ReasonKeyspaceFinalBackupFailed}
+// backup: the keyspace is over its quota, is waiting to be backed up before its deletion, or has a problem only
+// with replication.
+var notReadyReasonsAllowingBackup = []string{
+	v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceAwaitingFinalBackup, v1alpha1.ReasonKeyspaceFinalBackupFailed,
+	v1alpha1.ReasonReplicaFailing, v1alpha1.ReasonReplicaPromoting, v1alpha1.ReasonReplicaPromotionRefused, v1alpha1.ReasonReplicaRejected, v1alpha1.ReasonReplicaFenced,
+}
 
 // keyspaceUnreadableReason returns why clients cannot read a keyspace, or "" if they can.
 func keyspaceUnreadableReason(k *v1alpha1.MetaStoreKeyspace) string {

@@ -25,7 +25,8 @@ func computeKeyspaceLimits(_ context.Context, o *observedKeyspace) error {
 	limits := o.clusterKeyspaceLimits()
 	w.DesiredSettings, w.CappedSettingsMessage = limits.CapSettings(requested)
 	w.AtMaxQuota = limits.MaxQuotaBytes != 0 && w.DesiredSettings.QuotaBytes == limits.MaxQuotaBytes
-	if p := w.ObservedKeyspace; p != nil && !p.IsImporting && !p.HasCorruptAlarm {
+	// A replica that is loading a snapshot counts as importing, and may need a larger quota to finish.
+	if p := w.ObservedKeyspace; p != nil && (!p.IsImporting || o.keyspaceObject.Status.Replica != nil) && !p.HasCorruptAlarm {
 		limited := w.DesiredSettings
 		limited.ClientCA = p.Settings.ClientCA
 		if !limited.Equal(p.Settings) {

@@ -15,6 +15,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/replica"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/plan/keyspace"
 	"metastore.io/metastore/operator/resources"
@@ -35,6 +36,7 @@ type observedKeyspace struct {
 	// desiredCredentials holds the endpoint and the certificates that the keyspace's Secret should contain.
 	desiredCredentials keyspace.Credentials
 	plannerState       keyspace.State
+	replica            replica.Store
 }
 
 func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) (*observedKeyspace, error) {

@@ -190,7 +190,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	d := keyspace.Next(o.plannerState)
+	d := r.reconcileReplica(ctx, o, keyspace.Next(o.plannerState))
 	actErr := r.executeAndRecordStep(ctx, o, d)
 	if o.plannerState.Deleting && actErr == nil && d.Action == keyspace.RemoveFinalizer {
 		// Removing the finalizer has deleted the MetaStoreKeyspace, so there is no status to update.
@@ -205,7 +205,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	// Requeue a ready keyspace with low priority, so that keyspaces with pending work are reconciled first.
-	case d.KeyspaceReady:
+	case d.KeyspaceReady && (k.Spec.ReplicaOf == nil || !o.replica.IsReadOnly()):
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.IdlePollInterval, Priority: ptr.To(handler.LowPriority)}, nil
 	}
 	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil

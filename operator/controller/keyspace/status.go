@@ -43,6 +43,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 		}
 		s.SizeBytes, s.QuotaBytes = sizeBytesForStatus(s.SizeBytes, p), max(0, p.QuotaBytes)
 	}
+	s.Replica = o.replica.Status()
+	o.replica.SetCondition(&s.Conditions, o.now)
 	o.setConditions(s, d, actErr)
 	setMetrics(updated, o.cluster)
 	changed := !equality.Semantic.DeepEqual(o.keyspaceObject.Status, *s)

@@ -110,7 +110,7 @@ func planNoSpaceRecovery(w *State) *Decision {
 		return stepDecision(opReclaimSpace, -1, disarm, v1alpha1.ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
 	}
 	for _, m := range full {
-		if !m.HistoryCompacted && !w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonCompactingHistory, v1alpha1.ReasonDefragPending, v1alpha1.ReasonDefragmenting) {
+		if !m.HistoryCompacted && !w.IsReadOnly && !w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonCompactingHistory, v1alpha1.ReasonDefragPending, v1alpha1.ReasonDefragmenting) {
 			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), v1alpha1.ReasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
 				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
 			d.ReasonIfStepFails = "CompactionFailed" // keeps the next reconcile from assuming that the compaction succeeded

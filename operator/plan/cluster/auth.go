@@ -55,7 +55,7 @@ func reportRejectedCredentials(w *State) *Decision {
 func planAuthChanges(w *State) *Decision {
 	a := w.Auth
 	switch {
-	case !a.StatusKnown:
+	case !a.StatusKnown, w.IsReadOnly:
 		return nil
 	case a.EnabledInSpec && a.PasswordAvailable && !a.Enabled:
 		return stepDecision(opReconcileObjects, -1, newStep(EnableAuth, -1), v1alpha1.ReasonAuthDiffers, "enabling authentication with the root password from the Secret")

@@ -25,6 +25,9 @@ type State struct {
 	TLS    TLSState
 	Auth   AuthState
 	Limits Limits
+	// IsReadOnly is true if the default keyspace is a replica, is about to become one, or is fenced. Its users
+	// cannot be changed then, and a compaction would be forwarded to the source.
+	IsReadOnly bool
 	// SpecError explains why the spec is invalid, or is empty if it is valid. While it is set, the members'
 	// configuration and the pod template are not changed.
 	SpecError string

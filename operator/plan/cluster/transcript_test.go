@@ -71,7 +71,7 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	restore phase=Stopped [above=9] [orphaned] | begins-with NAME | other-data | failed why | revision 12
 //	last-backup|update-backup name Running|Complete|Failed|Missing why [lacks=7] [lacks-others] [last] | held
 //	keyspace-backups [deleting=a/b,a/c] [live=a/d] [error=why] [since=1s] (the cluster's deletion)
-//	objects Service/x Service/y | settings-differ | deleting | namespace-ends | new | blind
+//	objects Service/x Service/y | settings-differ | deleting | namespace-ends | new | blind | read-only
 //	invalid why | contested why | taken why | leftover Kind/x
 //	waited TYPE ordinal=1 reason=PodMissing since=30s
 //	2: pod=ready|starting|crash|pending ... vol=10 ... member=a2 ...
@@ -243,6 +243,8 @@ func (f fields) into(w *State) error {
 			DeletingKeyspaces: strings.Fields(strings.ReplaceAll(f.text("deleting", ""), ",", " ")), LiveKeyspaces: strings.Fields(f.text("live", "")),
 			ListError: f.text("error", ""), ClusterDeletedAt: f.ago("since", time.Minute),
 		}
+	case "read-only":
+		w.IsReadOnly = true
 	case "held":
 		w.HasFinalizer = true
 	case "namespace-ends":

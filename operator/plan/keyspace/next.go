@@ -79,6 +79,8 @@ func planActiveKeyspace(w *State) Decision {
 		}
 	case p == nil:
 		return Decision{Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceCreating, Message: fmt.Sprintf("Creating keyspace %s", w.Name)}
+	case p.IsImporting && w.PendingLimitsUpdate != nil:
+		return Decision{Action: UpdateLimits, Reason: v1alpha1.ReasonKeyspaceLimitsDiffer, Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
 	case p.IsImporting:
 		return Decision{Reason: v1alpha1.ReasonKeyspaceImporting, Message: fmt.Sprintf("Keyspace %s is being imported, and is unavailable until the import finishes", w.Name)}
 	case p.HasCorruptAlarm:

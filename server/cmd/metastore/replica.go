@@ -148,10 +148,11 @@ func (c *connectionFlags) newReplicaPromoteCommand() *cobra.Command {
 			return err
 		}
 		s, err := r.await(ctx, func(s *metastorepb.Replica) bool { return !s.PromotionRequested })
-		if err == nil && s.Replica.Phase != metastorepb.ReplicaPhase_REPLICA_PROMOTED {
-			return fmt.Errorf("the replica was not promoted: %s", cmp.Or(s.Replica.PromotionError, "the promotion was aborted"))
+		// The table shows which keyspaces of a standby were promoted before a refusal.
+		if err := r.print(s, err); err != nil || s.Replica.Phase == metastorepb.ReplicaPhase_REPLICA_PROMOTED {
+			return err
 		}
-		return r.print(s, err)
+		return fmt.Errorf("keyspace %s was not promoted: %s", s.Replica.Keyspace, cmp.Or(s.Replica.PromotionError, "the promotion was aborted"))
 	})
 	cmd.Flags().BoolVar(&force, "force", false, "Promote without the source. Writes that the replica lacks are lost, and all watchers relist.")
 	return withoutDefaultTimeout(c, cmd)

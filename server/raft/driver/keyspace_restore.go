@@ -54,6 +54,10 @@ func (g *Groups) FinishRestore(ctx context.Context, caller auth.Identity, target
 	if source == nil {
 		return state.ErrKeyspaceNotFound
 	}
+	// The keyspace may have been fenced or made a replica since BeginRestore, and the target would be neither.
+	if err := source.Replication().CheckWritable(); err != nil {
+		return err
+	}
 	if err := m.targetDriver.finishImportAndBumpRevision(ctx, caller, target.ID(), source.KV().Rev()); err != nil {
 		return err
 	}

@@ -353,7 +353,8 @@ type ReplicaStartRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Source   *ReplicaSource         `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
-	// Allows replacing the keyspace's data, if it is at exactly this revision.
+	// Allows replacing the keyspace's data, if it is at exactly this revision. For a replica that follows
+	// this source without an error, any earlier revision will do.
 	DiscardDataAtRevision int64 `protobuf:"varint,3,opt,name=discard_data_at_revision,json=discardDataAtRevision,proto3" json:"discard_data_at_revision,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache

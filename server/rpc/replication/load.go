@@ -37,7 +37,7 @@ func rejectSnapshot(format string, args ...any) error {
 }
 
 // load replaces the replica's data with a snapshot of the source. Nothing changes before the whole snapshot is
-// stored and verified, so losing the source cannot interrupt the replacement.
+// stored and verified. If the leader fails after that, the next one needs a new snapshot.
 func (s *session) load(ctx context.Context) error {
 	return s.withSnapshot(ctx, func(file *etcdsnap.File, need etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
 		metadata, err := file.ValidateForRestore(state.ForcedPromotionRevisionBump)

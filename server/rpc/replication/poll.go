@@ -193,13 +193,20 @@ func (s *session) isAuthCurrent(ctx context.Context) (bool, error) {
 // syncAuth copies the users and roles after a change. It needs a snapshot, because no other RPC of etcd returns
 // password hashes.
 func (s *session) syncAuth(ctx context.Context) error {
-	if current, err := s.isAuthCurrent(ctx); current || err != nil {
+	current, err := s.isAuthCurrent(ctx)
+	if err != nil {
 		return err
 	}
-	s.log.Info("the source's users or roles have changed; copying them from a snapshot")
-	return s.withSnapshot(ctx, func(_ *etcdsnap.File, _ etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
-		return s.proposeAuth(ctx, data)
-	})
+	if !current {
+		s.log.Info("the source's users or roles have changed; copying them from a snapshot")
+		err = s.withSnapshot(ctx, func(_ *etcdsnap.File, _ etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
+			return s.proposeAuth(ctx, data)
+		})
+	}
+	if isStale := err != nil; isStale != s.k.replication().AuthStale {
+		return errors.Join(err, s.update(ctx, func(r *state.Replication) error { r.AuthStale = isStale; return nil }))
+	}
+	return err
 }
 
 func (s *session) proposeAuth(ctx context.Context, d etcdsnap.KeyspaceData) error {

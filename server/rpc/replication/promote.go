@@ -31,13 +31,14 @@ func (s *session) promote(ctx context.Context) error {
 	}
 	if isRefusal(err) {
 		s.log.Warn("refused to promote the replica", "reason", err)
-		err = s.update(ctx, func(r *state.Replication) error {
-			endSession(r)
-			r.PromotionRequested, r.PromotionError = false, errorText(err)
-			return nil
-		})
+		err = s.update(ctx, func(r *state.Replication) error { refusePromotion(r, err); return nil })
 	}
 	return cmp.Or(err, errSessionEnded)
+}
+
+func refusePromotion(r *state.Replication, reason error) {
+	endSession(r)
+	r.PromotionRequested, r.PromotionError = false, errorText(reason)
 }
 
 func (s *session) verifyAndCutOver(ctx context.Context) error {
@@ -98,7 +99,7 @@ func (s *session) compareHashes(ctx context.Context) error {
 		return fmt.Errorf("the hashes are not comparable: the source has compacted to revision %d, and the replica to %d", theirs.CompactRevision, compactRev)
 	case hash != theirs.Hash:
 		return refuse("the hashes differ at revision %d: the source has %08x, and the replica %08x; check that the source's members agree "+
-			"with each other, then start the replica again and discard its data", rev, theirs.Hash, hash)
+			"with each other, then start the replica again and discard its data at revision %d", rev, theirs.Hash, hash, rev)
 	}
 	return nil
 }
@@ -135,6 +136,11 @@ func (s *session) cutOver(ctx context.Context) error {
 	if current, err := s.isAuthCurrent(ctx); err != nil || !current {
 		return cmp.Or(err, errors.New("the source's users or roles have changed"))
 	}
+	if attempt.Source.AllKeyspaces {
+		if err := s.checkKeyspacesPromoted(ctx); err != nil {
+			return err
+		}
+	}
 	return s.update(ctx, func(r *state.Replication) error {
 		r.SyncedAtUnixMillis, r.SourceRevision = time.Now().UnixMilli(), fenced.Revision
 		markPromoted(r, &state.Promotion{SourceFenced: true})
@@ -145,7 +151,7 @@ func (s *session) cutOver(ctx context.Context) error {
 // markPromoted makes a replica writable, and drops the credentials for its source.
 func markPromoted(r *state.Replication, p *state.Promotion) {
 	r.Phase, r.Promotion, r.Source, r.Session = state.PhasePrimary, p, nil, 0
-	r.PromotionRequested, r.PromotionError, r.Error = false, "", ""
+	r.PromotionRequested, r.PromotionError, r.Error, r.AuthStale = false, "", "", false
 }
 
 // forcePromotion promotes k and its children without their source, and then tries to fence the source.

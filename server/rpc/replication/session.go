@@ -51,7 +51,7 @@ func (m *Manager) runSessions(ctx context.Context, k keyspace) {
 	delay, needsResync := minRetryDelay, false
 	for ctx.Err() == nil && isLeadingReplica(k) {
 		s := &session{Manager: m, k: k, log: m.opts.Logger.With("keyspace", k.name()), needsResync: needsResync, sourceKeyspaceIDs: map[string]uint32{}}
-		began := time.Now()
+		began, quota := time.Now(), s.quotaBytes()
 		err := s.run(ctx)
 		if time.Since(began) > requestTimeout {
 			delay = minRetryDelay
@@ -70,7 +70,8 @@ func (m *Manager) runSessions(ctx context.Context, k keyspace) {
 			s.recordError(ctx, err)
 		}
 		_ = sleep(ctx, minRetryDelay) // the loop checks ctx
-		s.waitWhileOwner(ctx, wait-minRetryDelay)
+		// Retry at once if an administrator changes the replica or its quota.
+		waitWhile(ctx, wait-minRetryDelay, func() bool { return s.isOwner() && s.quotaBytes() == quota })
 		delay = min(2*delay, maxRetryDelay)
 	}
 }
@@ -81,9 +82,9 @@ func isLeadingReplica(k keyspace) bool {
 
 func (s *session) isOwner() bool { return isLeadingReplica(s.k) && s.k.replication().Session == s.id }
 
-// waitWhileOwner waits for d, or less if an administrator or a new leader changes the replica.
-func (s *session) waitWhileOwner(ctx context.Context, d time.Duration) {
-	for end := time.Now().Add(d); s.isOwner() && time.Now().Before(end) && ctx.Err() == nil; {
+// waitWhile waits for d, or less if condition becomes false.
+func waitWhile(ctx context.Context, d time.Duration, condition func() bool) {
+	for end := time.Now().Add(d); condition() && time.Now().Before(end) && ctx.Err() == nil; {
 		_ = sleep(ctx, min(time.Until(end), pollInterval)) // the loop checks ctx
 	}
 }
@@ -98,17 +99,23 @@ func (s *session) update(ctx context.Context, change func(*state.Replication) er
 	})
 }
 
-// recordError publishes err, which may be nil, as the replica's current problem.
+// recordError publishes err, which may be nil, as the replica's current problem. A refusal also cancels a
+// requested promotion.
 func (s *session) recordError(ctx context.Context, err error) {
 	text := errorText(err)
-	if text == s.k.replication().Error {
+	if r := s.k.replication(); text == r.Error && (!r.PromotionRequested || !isRefusal(err)) {
 		return
 	}
 	if err != nil {
 		s.log.Warn("replication failed; will retry", "error", err)
 	}
 	// If this fails too, the next attempt records its own result.
-	_ = s.update(ctx, func(r *state.Replication) error { r.Error = text; return nil })
+	_ = s.update(ctx, func(r *state.Replication) error {
+		if r.Error = text; r.PromotionRequested && isRefusal(err) {
+			refusePromotion(r, err)
+		}
+		return nil
+	})
 }
 
 func errorText(err error) string {
@@ -147,7 +154,7 @@ func (s *session) run(ctx context.Context) error {
 	defer s.src.close()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		s.waitWhileOwner(ctx, math.MaxInt64/2)
+		waitWhile(ctx, math.MaxInt64/2, s.isOwner)
 		return errSessionEnded
 	})
 	g.Go(func() error {

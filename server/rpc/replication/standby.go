@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -27,6 +28,9 @@ func (s *session) followKeyspaces(ctx context.Context) error {
 	listed := map[string]bool{}
 	for _, theirs := range list.Keyspaces {
 		if listed[theirs.Name] = true; theirs.Importing {
+			if s.k.replication().PromotionRequested {
+				errs = append(errs, refuse("the source is still importing keyspace %s", theirs.Name))
+			}
 			continue
 		}
 		if err := s.followKeyspace(ctx, theirs); err != nil {
@@ -118,19 +122,40 @@ func (s *session) softDelete(ctx context.Context, k keyspace, reason string) err
 // promoteKeyspaces requests the promotion of all children, and reports whether it has finished. They must be
 // promoted first, because they need this replica's credentials.
 func (s *session) promoteKeyspaces(ctx context.Context) (done bool, err error) {
-	done = true
-	for _, k := range s.children(s.k) {
-		switch r := k.replication(); {
-		case !r.IsReplica():
-			continue
-		case r.PromotionError != "":
+	pending := slices.DeleteFunc(s.children(s.k), func(k keyspace) bool { return !k.replication().IsReplica() })
+	allFollowing := true
+	for _, k := range pending {
+		r := k.replication()
+		if r.PromotionError != "" {
 			return false, refuse("keyspace %s: %s", k.name(), r.PromotionError)
-		case !r.PromotionRequested && s.isOwner():
+		}
+		allFollowing = allFollowing && r.Phase == state.PhaseFollowing && r.Error == ""
+	}
+	// Wait for a child that is failing, so that the standby is not left partly promoted.
+	for _, k := range pending {
+		if allFollowing && !k.replication().PromotionRequested && s.isOwner() {
 			if err := setPromotionRequested(ctx, k, true); err != nil {
 				return false, err
 			}
 		}
-		done = false
 	}
-	return done, nil
+	return len(pending) == 0, nil
+}
+
+// checkKeyspacesPromoted returns an error if the source has created a keyspace during the promotion.
+func (s *session) checkKeyspacesPromoted(ctx context.Context) error {
+	list, err := metastorepb.NewKeyspacesClient(s.src).List(ctx, &metastorepb.KeyspaceListRequest{})
+	if err != nil {
+		return fmt.Errorf("list the source's keyspaces: %w", err)
+	}
+	promoted := map[string]bool{}
+	for _, k := range s.children(s.k) {
+		promoted[k.name()] = !k.replication().IsReplica()
+	}
+	for _, theirs := range list.Keyspaces {
+		if !promoted[theirs.Name] {
+			return fmt.Errorf("the source has a new keyspace, %s", theirs.Name)
+		}
+	}
+	return nil
 }

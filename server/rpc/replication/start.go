@@ -97,7 +97,11 @@ func (m *Manager) start(ctx context.Context, k keyspace, src *source, o startOpt
 	c.ClusterID, c.AllKeyspaces = src.clusterID, k.tenant == nil && c.Keyspace == "" && info.Keyspace == defaultKeyspaceName
 	return k.updateAtRevision(ctx, func(r *state.Replication) (rev int64, err error) {
 		rev = k.rev()
-		discard := o.discardDataAtRevision == rev && r.Phase != state.PhaseLoading
+		discard := o.discardDataAtRevision == rev
+		// The revision of a healthy replica keeps changing, but its source has all of its data.
+		if r.Phase == state.PhaseFollowing && r.Error == "" && c.ClusterID == r.Source.ClusterID && 0 < o.discardDataAtRevision && o.discardDataAtRevision <= rev {
+			discard, rev = true, 0
+		}
 		if r.IsReplica() && !discard {
 			if c.ClusterID != r.Source.ClusterID {
 				return 0, fmt.Errorf("%w; to follow it anyway, discard the replica's data at revision %d", errDifferentCluster(c.ClusterID, r.Source.ClusterID), rev)
@@ -115,6 +119,8 @@ func (m *Manager) start(ctx context.Context, k keyspace, src *source, o startOpt
 			Promotion: r.Promotion, Fences: r.Fences,
 		}
 		switch {
+		case r.Phase == state.PhaseLoading:
+			next.Phase = state.PhaseLoading // the old data is already gone
 		case info.PromotedWith != 0 && slices.Contains(r.Fences, info.PromotedWith):
 			// The source took over from this keyspace and has all of its revisions, so no snapshot is needed.
 			next.Phase, next.Cancelable, next.Promotion, next.Fences = state.PhaseFollowing, false, nil, nil

@@ -361,7 +361,7 @@ func (a *applier) applyCommand(c Command) (proto.Message, error) {
 	if a.keyspace.id != DefaultKeyspace && a.keyspace.Info().FrozenForTargetID != 0 {
 		return nil, ErrKeyspaceMoving
 	}
-	if err := a.replication.checkWritable(c.Kind); err != nil {
+	if err := a.replication.checkCommand(c.Kind); err != nil {
 		return nil, err
 	}
 	switch c.Kind {

@@ -72,6 +72,8 @@ type Replication struct {
 	SourceRevision int64 `json:"sourceRevision,omitempty"`
 	// Error is the reason why replication is failing, or empty.
 	Error string `json:"error,omitempty"`
+	// AuthStale is set while the replica fails to copy a change to the source's users or roles.
+	AuthStale bool `json:"authStale,omitempty"`
 
 	PromotionRequested bool `json:"promotionRequested,omitempty"`
 	// PromotionError is the reason why the last requested promotion was refused, or empty.
@@ -135,15 +137,23 @@ func (k CommandKind) ChangesKeysOrLeases() bool {
 	return k <= KindLeaseRevoke || k == KindLeaseExpire || k == KindLeaseCheckpoint
 }
 
-// checkWritable rejects the changes that a replica or a fenced keyspace must not make on its own.
-func (r *Replication) checkWritable(k CommandKind) error {
+// CheckWritable returns the reason why the keyspace is not writable, or nil.
+func (r *Replication) CheckWritable() error {
 	switch {
-	case r.IsWritable() || !k.ChangesKeysOrLeases() && !k.changesAuth():
-		return nil
 	case r.IsReplica():
 		return ErrReplica
+	case r.IsFenced():
+		return ErrFenced
 	}
-	return ErrFenced
+	return nil
+}
+
+// checkCommand rejects the changes that a replica or a fenced keyspace must not make on its own.
+func (r *Replication) checkCommand(k CommandKind) error {
+	if r.IsWritable() || !k.ChangesKeysOrLeases() && !k.changesAuth() {
+		return nil
+	}
+	return r.CheckWritable()
 }
 
 // NewSetReplicationCommand returns the command that replaces a keyspace's Replication, if its Version is still

@@ -39,6 +39,7 @@ type stepProxy struct {
 	isFenced atomic.Bool
 	// corruptHashes makes the source's hashes wrong.
 	corruptHashes atomic.Bool
+	failSnapshots atomic.Bool
 	mu            sync.Mutex
 	holdAt        string
 	held, release chan struct{}
@@ -71,6 +72,8 @@ func (p *stepProxy) relay(in grpc.ServerStream, conn *grpc.ClientConn) error {
 		_ = proto.Unmarshal(first.ProtoReflect().GetUnknown(), &alarm) // an invalid request is not a step
 	}
 	switch {
+	case method == pb.Maintenance_Snapshot_FullMethodName && p.failSnapshots.Load():
+		return errors.New("injected failure")
 	case method == pb.Maintenance_Snapshot_FullMethodName:
 		p.reach(stepSnapshot)
 	case method == pb.Maintenance_HashKV_FullMethodName:
@@ -240,6 +243,11 @@ func TestPromotionIsRefusedOrAborted(t *testing.T) {
 	mustRefuse(t, m, "the hashes differ", "promote")
 	proxy.corruptHashes.Store(false)
 	requireForwarding()
+	// The advice in that error works, although the replica has advanced since.
+	mustReplica(t, m, "Following", "start", proxy.sourceFlag(), "--discard-data-at-revision=1")
+	if n := strings.Count(m.Output.String(), "loaded a snapshot"); n != 2 {
+		t.Errorf("the replica has loaded %d snapshots, want 2", n)
+	}
 
 	replicas := metastorepb.NewReplicasClient(replica.ActiveConnection())
 	for _, step := range []string{stepHash, stepBeforeFence, stepAfterFence, stepLastCheck} {

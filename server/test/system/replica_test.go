@@ -257,3 +257,24 @@ func TestReplicaRefusesAndChangesNothing(t *testing.T) {
 		t.Error("the replica has lost its data")
 	}
 }
+
+// A replica that cannot copy a change to the users must not keep writing to the source with the old permissions.
+func TestReplicaWithStaleUsersForwardsOnlyForRoot(t *testing.T) {
+	t.Parallel()
+	etcd, m := member.StartEtcdCluster(t, 1, "--bcrypt-cost=4")[0], member.StartCluster(t, member.StorageEngines()[0], 1)[0]
+	ctx := member.ContextWithTimeout(t, 5*time.Minute)
+	member.EnableAuth(t, member.Connect(t, etcd))
+	proxy := startStepProxy(t, []*member.Member{etcd})
+	mustReplica(t, m, "Following", "start", proxy.sourceFlag(), "--source-user=root:top")
+	source, user := member.ConnectAs(t, "root", "top", etcd), member.ConnectAs(t, "user", "secret", m)
+	proxy.failSnapshots.Store(true)
+	must(source.UserRevokeRole(ctx, "user", "r"))(t)
+	awaitReplicaStatus(t, m, "injected failure", asRoot)
+	if _, err := user.Put(ctx, "a/stale", ""); err == nil || !strings.Contains(err.Error(), "cannot authorize writes") {
+		t.Errorf("a user's put returned %v", err)
+	}
+	must(member.ConnectAs(t, "root", "top", m).Put(ctx, "root", ""))(t)
+	must(source.UserGrantRole(ctx, "user", "r"))(t)
+	proxy.failSnapshots.Store(false)
+	member.Eventually(t, time.Minute, func() error { _, err := user.Put(ctx, "a/current", ""); return err })
+}

@@ -125,6 +125,24 @@ func TestStandbyFollowsAllKeyspaces(t *testing.T) {
 	mustReplica(t, east, "the source is fenced", "promote") // the hashes agree
 }
 
+// No keyspace of a standby is promoted while another one cannot be.
+func TestStandbyIsNotPartlyPromoted(t *testing.T) {
+	t.Parallel()
+	engine := member.StorageEngines()[0]
+	east, west := startWithKeyspaces(t, engine, "a", "b"), startWithKeyspaces(t, engine)
+	ctx := member.ContextWithTimeout(t, 5*time.Minute)
+	mustReplica(t, west, "Following", "start", sourceFlag(east))
+	eastA, eastB := connectToKeyspace(t, east, "a"), connectToKeyspace(t, east, "b")
+	must(metastorepb.NewFencesClient(eastB.ActiveConnection()).Update(ctx, &metastorepb.FenceUpdateRequest{Add: 7}))(t)
+	awaitReplicaStatus(t, west, "the promotion of a replica has fenced it", "b")
+	if out, err := replicaCommand(west, "promote", "--timeout=2s"); err == nil {
+		t.Fatalf("the standby was promoted:\n%s", out)
+	}
+	must(eastA.Put(ctx, "still", "writable"))(t)
+	mustReplica(t, east, "not a replica", "unfence", "b")
+	mustReplica(t, west, "the source is fenced", "promote")
+}
+
 // Only a cluster administrator can reach a keyspace through the default keyspace's endpoints.
 func TestKeyspaceHeaderRequiresAdministrator(t *testing.T) {
 	t.Parallel()
@@ -133,6 +151,11 @@ func TestKeyspaceHeaderRequiresAdministrator(t *testing.T) {
 	ctx := member.ContextWithTimeout(t, time.Minute)
 	must(a.Put(ctx, "a/secret", ""))(t)
 	member.EnableAuth(t, a)
+	viaGateway := must(http.NewRequestWithContext(ctx, http.MethodPost, m.ClientURL()+"/v3/kv/range", strings.NewReader(`{"key": "YS9zZWNyZXQ="}`)))(t)
+	viaGateway.Header.Set("Grpc-Metadata-"+metastorepb.KeyspaceHeader, "a")
+	if r := must(http.DefaultClient.Do(viaGateway))(t); r.Body.Close() != nil || r.StatusCode != http.StatusForbidden {
+		t.Errorf("the gateway returned %s", r.Status)
+	}
 	member.EnableAuth(t, member.Connect(t, m))
 	toA := metadata.AppendToOutgoingContext(ctx, metastorepb.KeyspaceHeader, "a")
 	for name, c := range map[string]*clientv3.Client{

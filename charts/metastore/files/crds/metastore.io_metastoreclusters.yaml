@@ -491,6 +491,11 @@ spec:
                   If you remove it, clients can no longer reach the keyspaces by their Service names. The data is kept,
                   and is reachable once you set it again.
                 properties:
+                  allowReplicas:
+                    description: |-
+                      AllowReplicas allows MetaStoreKeyspaces to set spec.replicaOf. Their owners can then make the members
+                      connect to any address, and send it credentials from any Secret in their own namespace.
+                    type: boolean
                   allowedNamespaces:
                     description: |-
                       AllowedNamespaces selects the namespaces whose MetaStoreKeyspaces this cluster serves. Defaults to its
@@ -2213,6 +2218,80 @@ spec:
                     - Recover
                     type: string
                 type: object
+              replicaOf:
+                description: |-
+                  ReplicaOf makes the cluster a replica of etcd or of another cluster, to migrate without downtime or to
+                  keep a standby. Until the promotion, the cluster has the source's users, and auth only tells the operator
+                  their root password. Removing the field does not promote the replica, and setting it has no effect on a
+                  promoted one.
+                properties:
+                  credentialsSecretRef:
+                    description: |-
+                      CredentialsSecretRef references a Secret with the password and username (default root) of a user of the
+                      source that has the root role.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  discardDataAtRevision:
+                    description: |-
+                      DiscardDataAtRevision allows replacing the store's data, if it is at exactly this revision. Without it,
+                      the store must be empty, or have been fenced by the promotion of the source.
+                    format: int64
+                    minimum: 1
+                    type: integer
+                  endpoints:
+                    description: Endpoints are the client URLs of the source. Every
+                      member must be able to reach them.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                    x-kubernetes-validations:
+                    - messageExpression: '''replicaOf.endpoints has %s; must be URLs
+                        such as https://etcd-0.example.org:2379''.format([self.filter(e,
+                        !e.matches(''^https?://[^/@ ]+:[0-9]+/?$''))[0]])'
+                      rule: self.all(e, e.matches('^https?://[^/@ ]+:[0-9]+/?$'))
+                  keyspace:
+                    description: |-
+                      Keyspace selects one keyspace of a MetaStore cluster, which requires the credentials of its
+                      administrator. If unset, the source is what the endpoints serve; a MetaStoreCluster that follows another
+                      cluster then follows all of its keyspaces.
+                    maxLength: 63
+                    type: string
+                  promote:
+                    description: |-
+                      Promote makes the replica accept writes itself, which cannot be undone. Graceful fences the source and
+                      loses no write; removing it aborts an unfinished promotion. Force needs no source, loses the writes that
+                      the replica lacks, and makes watchers relist. No replica is started while this field is set.
+                    enum:
+                    - Graceful
+                    - Force
+                    type: string
+                  tlsSecretRef:
+                    description: |-
+                      TLSSecretRef references a Secret with the source's CA in ca.crt, a client certificate in tls.crt and
+                      tls.key, or both.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - endpoints
+                type: object
               replicas:
                 description: |-
                   Replicas is the number of voting members: 1, 3, 5 or 7. An even number
@@ -3181,6 +3260,12 @@ spec:
                 set; set it to configure the final backup''.format([self.deletionPolicy])'
               rule: '!has(self.deletionPolicy) || self.deletionPolicy != ''BackupThenDelete''
                 || has(self.deletionBackup)'
+            - fieldPath: .replicaOf
+              messageExpression: '''replicaOf.credentialsSecretRef is %s but auth
+                is not set; a replica has the users of its source, so set auth to
+                a Secret with that root password''.format([self.replicaOf.credentialsSecretRef.name])'
+              rule: '!has(self.replicaOf) || !has(self.replicaOf.credentialsSecretRef)
+                || has(self.auth)'
           status:
             default:
               observedGeneration: -1
@@ -3638,6 +3723,30 @@ spec:
                 - startedAt
                 - survivor
                 - word
+                type: object
+              replica:
+                description: Replica is the state of replication. It is set whenever
+                  the Replicating condition is known.
+                properties:
+                  lagSeconds:
+                    description: |-
+                      LagSeconds is the time since the replica last had all writes of its source, rounded down to a multiple
+                      of five. For a standby, it is the highest lag of any keyspace. It is unset without a source.
+                    format: int64
+                    type: integer
+                  phase:
+                    description: Phase is None, Starting, Loading, Following, Promoting
+                      or Promoted.
+                    type: string
+                  promote:
+                    description: Promote is the value of spec.replicaOf.promote that
+                      the operator last acted on.
+                    enum:
+                    - Graceful
+                    - Force
+                    type: string
+                required:
+                - phase
                 type: object
               replicas:
                 description: Replicas is the number of member pods that exist.

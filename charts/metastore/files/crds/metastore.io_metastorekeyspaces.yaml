@@ -463,6 +463,79 @@ spec:
                 x-kubernetes-validations:
                 - messageExpression: '''quota is %s; must be at least 1Mi''.format([self])'
                   rule: quantity(string(self)).compareTo(quantity('1Mi')) >= 0
+              replicaOf:
+                description: |-
+                  ReplicaOf makes the keyspace a replica of etcd or of another keyspace, to move it without downtime. The
+                  cluster must set spec.keyspaces.allowReplicas. Removing the field does not promote the replica, and
+                  setting it has no effect on a promoted one.
+                properties:
+                  credentialsSecretRef:
+                    description: |-
+                      CredentialsSecretRef references a Secret with the password and username (default root) of a user of the
+                      source that has the root role.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  discardDataAtRevision:
+                    description: |-
+                      DiscardDataAtRevision allows replacing the store's data, if it is at exactly this revision. Without it,
+                      the store must be empty, or have been fenced by the promotion of the source.
+                    format: int64
+                    minimum: 1
+                    type: integer
+                  endpoints:
+                    description: Endpoints are the client URLs of the source. Every
+                      member must be able to reach them.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                    x-kubernetes-validations:
+                    - messageExpression: '''replicaOf.endpoints has %s; must be URLs
+                        such as https://etcd-0.example.org:2379''.format([self.filter(e,
+                        !e.matches(''^https?://[^/@ ]+:[0-9]+/?$''))[0]])'
+                      rule: self.all(e, e.matches('^https?://[^/@ ]+:[0-9]+/?$'))
+                  keyspace:
+                    description: |-
+                      Keyspace selects one keyspace of a MetaStore cluster, which requires the credentials of its
+                      administrator. If unset, the source is what the endpoints serve; a MetaStoreCluster that follows another
+                      cluster then follows all of its keyspaces.
+                    maxLength: 63
+                    type: string
+                  promote:
+                    description: |-
+                      Promote makes the replica accept writes itself, which cannot be undone. Graceful fences the source and
+                      loses no write; removing it aborts an unfinished promotion. Force needs no source, loses the writes that
+                      the replica lacks, and makes watchers relist. No replica is started while this field is set.
+                    enum:
+                    - Graceful
+                    - Force
+                    type: string
+                  tlsSecretRef:
+                    description: |-
+                      TLSSecretRef references a Secret with the source's CA in ca.crt, a client certificate in tls.crt and
+                      tls.key, or both.
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - endpoints
+                type: object
               requestsPerSecond:
                 description: RequestsPerSecond is the rate limit per member. Excess
                   requests are delayed. Defaults to 2000.
@@ -521,8 +594,8 @@ spec:
             properties:
               conditions:
                 description: |-
-                  Conditions are Ready and Isolated, plus Reconciling or Stalled while they apply. The message of Ready
-                  gives the current state and the next step.
+                  Conditions are Ready and Isolated, plus Replicating, Reconciling or Stalled while they apply. The message
+                  of Ready gives the current state and the next step.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -602,6 +675,30 @@ spec:
                 description: QuotaBytes is the keyspace's effective quota.
                 format: int64
                 type: integer
+              replica:
+                description: Replica is the state of replication. It is set whenever
+                  the Replicating condition is known.
+                properties:
+                  lagSeconds:
+                    description: |-
+                      LagSeconds is the time since the replica last had all writes of its source, rounded down to a multiple
+                      of five. For a standby, it is the highest lag of any keyspace. It is unset without a source.
+                    format: int64
+                    type: integer
+                  phase:
+                    description: Phase is None, Starting, Loading, Following, Promoting
+                      or Promoted.
+                    type: string
+                  promote:
+                    description: Promote is the value of spec.replicaOf.promote that
+                      the operator last acted on.
+                    enum:
+                    - Graceful
+                    - Force
+                    type: string
+                required:
+                - phase
+                type: object
               revision:
                 description: |-
                   Revision is the latest revision. It is updated with other status changes, and at least every five

@@ -1,0 +1,31 @@
+package v1alpha1
+
+// # Replication
+//
+// These are reasons of the Replicating condition of a MetaStoreCluster and MetaStoreKeyspace. Except for
+// Following and Promoted, the Ready condition repeats them.
+const (
+	// ReasonReplicaFollowing means that the replica applies the changes of its source and forwards writes.
+	ReasonReplicaFollowing = "Following"
+	// ReasonReplicaLoading means that the replica is copying a snapshot of its source, and serves no clients.
+	ReasonReplicaLoading = "LoadingSnapshot"
+	// ReasonReplicaFailing means that the replica cannot follow its source, and keeps retrying. If the source
+	// is lost, set spec.replicaOf.promote to Force.
+	ReasonReplicaFailing = "ReplicationFailing"
+	// ReasonReplicaRejected means that spec.replicaOf cannot be applied, and nothing was changed. Fix the
+	// cause in the message; the operator keeps retrying.
+	ReasonReplicaRejected = "ReplicaRejected"
+	// ReasonReplicaPromoting means that the promotion was requested and has not finished.
+	ReasonReplicaPromoting = "Promoting"
+	// ReasonReplicaPromotionRefused means that the promotion would not have been safe. To retry, fix the cause,
+	// remove spec.replicaOf.promote and set it again.
+	ReasonReplicaPromotionRefused = "PromotionRefused"
+	// ReasonReplicaPromoted means that the former replica accepts writes. spec.replicaOf has no effect, and can
+	// be removed.
+	ReasonReplicaPromoted = "Promoted"
+	// ReasonReplicaFenced means that the store rejects writes, because a replica of it was promoted. Delete it,
+	// or set spec.replicaOf to follow the new primary.
+	ReasonReplicaFenced = "Fenced"
+	// ReasonReplicaStatusUnknown means that the members have not reported the state of replication.
+	ReasonReplicaStatusUnknown = "ReplicaStatusUnknown"
+)

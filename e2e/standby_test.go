@@ -1,0 +1,77 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	. "github.com/onsi/ginkgo/v2"
+	. "github.com/onsi/gomega"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
+
+var _ = Describe("A standby", func() {
+	var namespace string
+	BeforeEach(func(ctx context.Context) { namespace = env.createNamespace(ctx) })
+	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
+
+	It("takes over in a planned switch, and its former primary takes over by force", func(ctx context.Context) {
+		withAuth := func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
+		}
+		following := func(source *cluster) func(*v1alpha1.MetaStoreCluster) {
+			return func(c *v1alpha1.MetaStoreCluster) {
+				c.Spec.ReplicaOf = &v1alpha1.ReplicaSpec{
+					Endpoints:    []string{fmt.Sprintf("https://%s:%d", source.serviceHost(), clientPort)},
+					TLSSecretRef: &v1alpha1.SecretRef{Name: source.key.Name + "-client-tls"}, CredentialsSecretRef: &v1alpha1.SecretRef{Name: "root"},
+				}
+			}
+		}
+		connect := func(c *cluster) *clientv3.Client {
+			_, tlsConfig := c.clientSecret(ctx, c.key.Name+"-client-tls")
+			config := c.clientConfig(0, tlsConfig)
+			config.Username, config.Password = "root", "top"
+			return newClientFromConfig(config)
+		}
+		east := createCluster(ctx, namespace, "east", v1alpha1.EngineMemory, 1, withKeyspacesAndTLS, withAuth)
+		west := createCluster(ctx, namespace, "west", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS, withAuth, following(east))
+		east.writePassword(ctx, "top")
+		blue := east.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{})
+		Expect(east.openKeyspace(ctx, blue).Put(ctx, "tenant", "data")).Error().NotTo(HaveOccurred())
+
+		By("following")
+		east.awaitAuthReady(ctx)
+		west.awaitReady(ctx)
+		west.awaitAuthReady(ctx)
+		t := openTerminal(ctx, namespace)
+		Eventually(t.try).WithContext(ctx).WithArguments("kubectl metastore status west").WithTimeout(progressTimeout).Should(MatchRegexp(`Replication +Following, lag under 5s`))
+		writer := startWriter(connect(west), "west/")
+		writer.expectProgress(ctx, 10)
+
+		By("promoting the standby")
+		west.edit(ctx, func(c *v1alpha1.MetaStoreCluster) { c.Spec.ReplicaOf.Promote = v1alpha1.PromotionGraceful })
+		west.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaPromoted)
+		east.awaitReason(ctx, v1alpha1.ConditionStalled, v1alpha1.ReasonReplicaFenced)
+		Expect(t.run(ctx, "kubectl exec west-0 -- metastore replica status --user=root:top "+blue.Status.Keyspace)).To(ContainSubstring("the source is fenced"))
+
+		By("applying the standby's old manifest, and making the former primary follow it")
+		west.edit(ctx, following(east))
+		east.edit(ctx, following(west))
+		east.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaFollowing)
+		west.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaPromoted)
+		writer.expectProgress(ctx, 10)
+		writer.verifyWrites(ctx, connect(east))
+		Expect(writer.failed).To(BeZero())
+
+		By("losing the new primary")
+		west.edit(ctx, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
+		east.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaFailing)
+		east.edit(ctx, func(c *v1alpha1.MetaStoreCluster) { c.Spec.ReplicaOf.Promote = v1alpha1.PromotionForce })
+		east.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaPromoted)
+		east.awaitReady(ctx)
+		writer.verifyWrites(ctx, connect(east))
+		Expect(east.openKeyspace(ctx, blue).Delete(ctx, "tenant")).To(HaveField("Deleted", int64(1)))
+	}, NodeTimeout(10*time.Minute))
+})

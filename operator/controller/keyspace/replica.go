@@ -1,0 +1,30 @@
+package keyspace
+
+import (
+	"context"
+	"fmt"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/replica"
+	"metastore.io/metastore/operator/plan/keyspace"
+)
+
+// reconcileReplica applies spec.replicaOf once the keyspace needs no other step. It returns d, or the reason why
+// replication keeps the keyspace from being ready.
+func (r *Reconciler) reconcileReplica(ctx context.Context, o *observedKeyspace, d keyspace.Decision) keyspace.Decision {
+	k, w := o.keyspaceObject, &o.plannerState
+	o.replica = replica.Store{Object: k, Spec: k.Spec.ReplicaOf, LastStatus: k.Status.Replica, Keyspace: w.Name}
+	if w.ObservedKeyspace == nil || w.Deleting || w.RestorePendingReason != nil || d.Action != keyspace.NoAction {
+		return d
+	}
+	if !o.cluster.Spec.Keyspaces.AllowReplicas {
+		o.replica.NotAllowed = fmt.Sprintf("MetaStoreCluster %s does not allow spec.replicaOf; its owner can set spec.keyspaces.allowReplicas", cluster.ClusterKeyForKeyspace(k))
+	}
+	o.replica.Observe(ctx, o.clusterConn.keyspaceClient, o.clusterConn.Endpoints)
+	o.replica.Apply(ctx, r.APIReader, r.EventRecorder)
+	if report := o.replica.Report(); report.BlocksReady && (d.KeyspaceReady || d.Reason == v1alpha1.ReasonKeyspaceImporting) {
+		return keyspace.Decision{Reason: report.Reason, Message: report.Message, Stalled: report.Stalled}
+	}
+	return d
+}

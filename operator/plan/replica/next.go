@@ -1,0 +1,89 @@
+// Package replica decides how to apply spec.replicaOf, for both MetaStoreClusters and MetaStoreKeyspaces. The
+// members do the work and record a promotion with the data, so neither an old manifest nor a lost status can
+// turn a promoted store back into a replica.
+package replica
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/member"
+)
+
+// tagPrefix starts the tags of the replicas that the operator has configured.
+const tagPrefix = "operator/"
+
+// State is the desired and observed state of replication for one store.
+type State struct {
+	// Spec is spec.replicaOf, or nil.
+	Spec *v1alpha1.ReplicaSpec
+	// Source is the source in Spec, with the contents of its Secrets. It is invalid if SourceProblem is set.
+	Source        member.ReplicaSource
+	SourceProblem string
+	// LastPromote is status.replica.promote.
+	LastPromote v1alpha1.PromotionMode
+	Observed    member.Replica
+}
+
+// Action is a request to the members.
+type Action string
+
+const (
+	NoAction     Action = ""
+	Start        Action = "StartReplica"
+	Promote      Action = "PromoteReplica"
+	ForcePromote Action = "ForcePromoteReplica"
+	Abort        Action = "AbortReplica"
+)
+
+// Decision is the next action, or else the reason why the spec cannot be applied, if any.
+type Decision struct {
+	Action Action
+	// DiscardDataAtRevision is a parameter of Start.
+	DiscardDataAtRevision int64
+	Problem               string
+}
+
+// Tag identifies a source's configuration. salt keeps equal passwords of different objects from having equal tags.
+func Tag(salt string, s member.ReplicaSource, discardDataAtRevision int64) string {
+	return fmt.Sprintf("%s%x/%d", tagPrefix, sha256.Sum256(fmt.Appendf(nil, "%q %q", salt, s)), discardDataAtRevision)
+}
+
+// Next returns the next step.
+func Next(w State) Decision {
+	spec, r := w.Spec, w.Observed
+	if spec == nil {
+		spec = &v1alpha1.ReplicaSpec{}
+	}
+	isPromotionPending, isOwn := r.PromotionRequested || r.PromotionError != "", strings.HasPrefix(r.Tag, tagPrefix)
+	switch {
+	// A promotion that was requested from the command line is left alone.
+	case w.Spec != nil && spec.Promote == "" && w.LastPromote != "" && isPromotionPending:
+		return Decision{Action: Abort}
+	case w.Spec == nil && r.Phase == v1alpha1.ReplicaStarting && isOwn:
+		return Decision{Action: Abort}
+	case w.Spec == nil:
+		return Decision{}
+	case r.Phase == v1alpha1.ReplicaPromoted && (spec.Promote != "" || !r.Fenced && spec.DiscardDataAtRevision != r.Revision):
+		return Decision{}
+	// Otherwise, two stores that both have the field would take over from each other forever.
+	case !r.HasSource && spec.Promote != "":
+		return Decision{Problem: "spec.replicaOf.promote is set, but this is not a replica; remove promote to start one, or remove spec.replicaOf"}
+	case spec.Promote == v1alpha1.PromotionForce:
+		return Decision{Action: ForcePromote}
+	case w.SourceProblem != "":
+		return Decision{Problem: w.SourceProblem}
+	case r.Tag != w.Source.Tag:
+		d := Decision{Action: Start}
+		// Discard the data only once, and not again when a Secret changes.
+		if spec.Promote == "" && (!isOwn || !strings.HasSuffix(r.Tag, fmt.Sprint("/", spec.DiscardDataAtRevision))) {
+			d.DiscardDataAtRevision = spec.DiscardDataAtRevision
+		}
+		return d
+	case spec.Promote != "" && !isPromotionPending:
+		return Decision{Action: Promote}
+	}
+	return Decision{}
+}
