@@ -1,6 +1,6 @@
 # Not included: restore_in_place.yaml and restore_keyspace.yaml, which can replace the data of a
-# running cluster or keyspace; and keyspace_apiserver.yaml and the hosts directory, which require
-# third-party software.
+# running cluster or keyspace; and keyspace_apiserver.yaml, metastore_replica.yaml and the hosts
+# directory, which require third-party software.
 resources:
 - metastore_one.yaml
 - metastore_three.yaml

@@ -11,7 +11,7 @@ func TestSamplesReplaceNoData(t *testing.T) {
 		}
 	}
 	c := startAPI(t)
-	for _, file := range []string{"restore_in_place.yaml", "restore_keyspace.yaml"} {
+	for _, file := range []string{"restore_in_place.yaml", "restore_keyspace.yaml", "metastore_replica.yaml"} {
 		for key, o := range parse(t, readFile(t, "config", "samples", file)) {
 			if err := dryRun(t.Context(), c, o); err != nil {
 				t.Errorf("%s: %v", key, err)

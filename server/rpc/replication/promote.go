@@ -11,6 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/pace"
 )
@@ -75,33 +77,51 @@ func (s *session) compareHashes(ctx context.Context) error {
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	theirs, err := pb.NewMaintenanceClient(s.src).HashKV(ctx, &pb.HashKVRequest{})
+	theirs, err := s.hashSource(ctx)
 	if err != nil {
 		return fmt.Errorf("hash the source: %w", err)
 	}
-	rev := cmp.Or(theirs.HashRevision, theirs.Header.GetRevision()) // etcd v3.5 has no HashRevision
+	rev := theirs.Rev
 	if err := s.k.Hub().AwaitRev(ctx, rev); err != nil {
 		return err
 	}
-	if err := s.proposeChanges(ctx, state.ReplicaChanges{CompactRev: &theirs.CompactRevision}); err != nil {
+	if err := s.proposeChanges(ctx, state.ReplicaChanges{CompactRev: &theirs.CompactRev}); err != nil {
 		return err
 	}
 	// At the compact revision itself, HashKV may return the hash from before the compaction.
 	at, pacer := rev, pace.New()
-	if rev == theirs.CompactRevision && rev == s.k.rev() {
+	if rev == theirs.CompactRev && rev == s.k.rev() {
 		at = 0
 	}
 	hash, compactRev, currentRev, err := s.k.Keyspace().KV().HashKVInSteps(at, func() error { return pacer.Pause(ctx) })
 	switch {
 	case err != nil:
 		return fmt.Errorf("hash the replica: %w", err)
-	case max(compactRev, 0) != max(theirs.CompactRevision, 0) || cmp.Or(at, currentRev) != rev:
-		return fmt.Errorf("the hashes are not comparable: the source has compacted to revision %d, and the replica to %d", theirs.CompactRevision, compactRev)
-	case hash != theirs.Hash:
+	case max(compactRev, 0) != max(theirs.CompactRev, 0) || cmp.Or(at, currentRev) != rev:
+		return fmt.Errorf("the hashes are not comparable: the source has compacted to revision %d, and the replica to %d", theirs.CompactRev, compactRev)
+	case hash != theirs.CRC32:
 		return refuse("the hashes differ at revision %d: the source has %08x, and the replica %08x; check that the source's members agree "+
-			"with each other, then start the replica again and discard its data at revision %d", rev, theirs.Hash, hash, rev)
+			"with each other, then start the replica again and discard its data at revision %d", rev, theirs.CRC32, hash, rev)
 	}
 	return nil
+}
+
+// hashSource returns the source's HashKV. For etcd it hashes a snapshot, because an etcd member applies no writes
+// while it serves that RPC, which takes up to five seconds per gigabyte.
+func (s *session) hashSource(ctx context.Context) (h mvcc.KVHash, err error) {
+	info, err := s.src.updateFences(ctx, &metastorepb.FenceUpdateRequest{})
+	if err != nil {
+		return h, err
+	}
+	if isEtcd := info.Keyspace == ""; isEtcd {
+		err = s.withSnapshot(ctx, func(file *etcdsnap.File, _ etcdsnap.ResourceRequirements, _ etcdsnap.KeyspaceData) (err error) {
+			h, err = file.HashKV()
+			return err
+		})
+		return h, err
+	}
+	r, err := pb.NewMaintenanceClient(s.src).HashKV(ctx, &pb.HashKVRequest{})
+	return mvcc.KVHash{Rev: r.GetHashRevision(), CompactRev: r.GetCompactRevision(), CRC32: r.GetHash()}, err
 }
 
 // cutOver pauses forwarded writes, fences the source, applies its last changes and makes the replica writable.

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -26,8 +27,7 @@ import (
 
 // The steps of a migration, as the source sees them. The replica waits for the source at each.
 const (
-	stepSnapshot    = "snapshot"
-	stepHash        = "hash"
+	stepSnapshot    = "snapshot" // to load it, and again to hash it
 	stepBeforeFence = "before the fence"
 	stepAfterFence  = "after the fence"
 	stepLastCheck   = "last check"
@@ -37,8 +37,8 @@ const (
 type stepProxy struct {
 	urls     []string
 	isFenced atomic.Bool
-	// corruptHashes makes the source's hashes wrong.
-	corruptHashes atomic.Bool
+	// corruptEvents changes the value "original" in watch responses.
+	corruptEvents atomic.Bool
 	failSnapshots atomic.Bool
 	mu            sync.Mutex
 	holdAt        string
@@ -77,7 +77,7 @@ func (p *stepProxy) relay(in grpc.ServerStream, conn *grpc.ClientConn) error {
 	case method == pb.Maintenance_Snapshot_FullMethodName:
 		p.reach(stepSnapshot)
 	case method == pb.Maintenance_HashKV_FullMethodName:
-		p.reach(stepHash)
+		return errors.New("HashKV would block etcd's writes")
 	case alarm.Action == pb.AlarmRequest_ACTIVATE:
 		p.reach(stepBeforeFence)
 	case alarm.Action == pb.AlarmRequest_DEACTIVATE:
@@ -112,9 +112,8 @@ func (p *stepProxy) relay(in grpc.ServerStream, conn *grpc.ClientConn) error {
 			p.isFenced.Store(true)
 			p.reach(stepAfterFence)
 		}
-		if method == pb.Maintenance_HashKV_FullMethodName && p.corruptHashes.Load() {
-			wrong, _ := proto.Marshal(&pb.HashKVResponse{Hash: 1}) // the last value of a field wins
-			m.ProtoReflect().SetUnknown(append(m.ProtoReflect().GetUnknown(), wrong...))
+		if method == pb.Watch_Watch_FullMethodName && p.corruptEvents.Load() {
+			m.ProtoReflect().SetUnknown(bytes.ReplaceAll(m.ProtoReflect().GetUnknown(), []byte("original"), []byte("modified")))
 		}
 		if err := in.SendMsg(m); err != nil {
 			return err
@@ -206,11 +205,12 @@ func TestFaultsDuringMigration(t *testing.T) {
 	replicas := metastorepb.NewReplicasClient(member.Connect(t, replica...).ActiveConnection())
 	must(replicas.Start(member.ContextWithTimeout(t, time.Minute), &metastorepb.ReplicaStartRequest{Source: &metastorepb.ReplicaSource{Endpoints: proxy.urls}}))(t)
 	startClients(onReplica)
-	await = killLeaders(await, stepHash)
+	killLeaders(await, "")
 	h.awaitResponses(100, "the replica", &onReplica.responses)
 	h.awaitResponses(100, "the source", &onSource.responses)
 	h.checkers.Wait()
 	h.any = onReplica
+	await = proxy.hold(t, stepSnapshot)
 	run("promote")
 	for _, next := range []string{stepBeforeFence, stepAfterFence, stepLastCheck, ""} {
 		await = killLeaders(await, next)
@@ -239,9 +239,11 @@ func TestPromotionIsRefusedOrAborted(t *testing.T) {
 		must(replica.Put(ctx, "replica", ""))(t)
 		awaitSameContents(t, source, replica)
 	}
-	proxy.corruptHashes.Store(true)
+	proxy.corruptEvents.Store(true)
+	must(replica.Put(ctx, "source", "original"))(t)
+	proxy.corruptEvents.Store(false)
+	requireForwarding()
 	mustRefuse(t, m, "the hashes differ", "promote")
-	proxy.corruptHashes.Store(false)
 	requireForwarding()
 	// The advice in that error works, although the replica has advanced since.
 	mustReplica(t, m, "Following", "start", proxy.sourceFlag(), "--discard-data-at-revision=1")
@@ -250,7 +252,7 @@ func TestPromotionIsRefusedOrAborted(t *testing.T) {
 	}
 
 	replicas := metastorepb.NewReplicasClient(replica.ActiveConnection())
-	for _, step := range []string{stepHash, stepBeforeFence, stepAfterFence, stepLastCheck} {
+	for _, step := range []string{stepSnapshot, stepBeforeFence, stepAfterFence, stepLastCheck} {
 		await := proxy.hold(t, step)
 		must(replicas.Promote(ctx, &metastorepb.ReplicaPromoteRequest{}))(t)
 		release := await()
