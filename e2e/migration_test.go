@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -17,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/watch"
-	"k8s.io/client-go/kubernetes"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
@@ -146,25 +145,21 @@ type controlPlane struct {
 }
 
 func (p *controlPlane) startClients() {
-	GinkgoHelper()
-	config := rest.CopyConfig(p.servers[0].Load().config)
-	config.Timeout, config.Dial = 0, func(ctx context.Context, network, _ string) (net.Conn, error) {
-		current := p.servers[0].Load().config
-		return current.Dial(ctx, network, strings.TrimPrefix(current.Host, "https://"))
+	maps := func() corev1client.ConfigMapInterface {
+		config := rest.CopyConfig(p.servers[0].Load().config)
+		config.Timeout = 0 // a timeout would end the watch
+		return corev1client.NewForConfigOrDie(config).ConfigMaps(metav1.NamespaceDefault)
 	}
-	api, err := kubernetes.NewForConfig(config)
-	Expect(err).NotTo(HaveOccurred())
-	maps := api.CoreV1().ConfigMaps(metav1.NamespaceDefault)
 	p.informer = cache.NewSharedInformer(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			p.lists.Add(1)
-			return maps.List(ctx, o)
+			return maps().List(ctx, o)
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 			if o.SendInitialEvents != nil && *o.SendInitialEvents {
 				p.lists.Add(1)
 			}
-			return maps.Watch(ctx, o)
+			return maps().Watch(ctx, o)
 		},
 	}, &corev1.ConfigMap{}, 0)
 

@@ -8,8 +8,11 @@ import (
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/resources"
 )
 
 var _ = Describe("A standby", func() {
@@ -50,6 +53,15 @@ var _ = Describe("A standby", func() {
 		writer := startWriter(connect(west), "west/")
 		writer.expectProgress(ctx, 10)
 
+		By("ignoring a tenant that asks for a promotion")
+		green := west.createKeyspace(ctx, "green", v1alpha1.MetaStoreKeyspaceSpec{
+			ReplicaOf: &v1alpha1.ReplicaSpec{Endpoints: []string{"http://unused.invalid:2379"}, Promote: v1alpha1.PromotionForce},
+		})
+		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReady, v1alpha1.ReasonKeyspaceAwaitingSource)
+		t.run(ctx, "kubectl exec east-0 -- metastore keyspace create --user=root:top "+resources.KeyspaceName(namespace, "green"))
+		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaFollowing)
+		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReady, v1alpha1.ReasonKeyspaceServing)
+
 		By("promoting the standby")
 		west.edit(ctx, func(c *v1alpha1.MetaStoreCluster) { c.Spec.ReplicaOf.Promote = v1alpha1.PromotionGraceful })
 		west.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaPromoted)
@@ -75,3 +87,11 @@ var _ = Describe("A standby", func() {
 		Expect(east.openKeyspace(ctx, blue).Delete(ctx, "tenant")).To(HaveField("Deleted", int64(1)))
 	}, NodeTimeout(10*time.Minute))
 })
+
+func awaitKeyspaceReason(ctx context.Context, k *v1alpha1.MetaStoreKeyspace, condition, reason string) {
+	GinkgoHelper()
+	Eventually(func(g Gomega, ctx context.Context) {
+		g.Expect(env.client.Get(ctx, client.ObjectKeyFromObject(k), k)).To(Succeed())
+		g.Expect(meta.FindStatusCondition(k.Status.Conditions, condition)).To(And(Not(BeNil()), HaveField("Reason", reason)))
+	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
+}

@@ -37,7 +37,7 @@ func (t *tenant) connect(ctx context.Context) {
 		Host: "https://" + net.JoinHostPort(pod.Status.PodIP, fmt.Sprint(apiPort)), BearerToken: "change-me",
 		TLSClientConfig: rest.TLSClientConfig{Insecure: true}, QPS: 1000, Burst: 1000, Timeout: 30 * time.Second,
 	}
-	t.config, config.Dial = config, (&net.Dialer{}).DialContext
+	t.config = config
 	if !env.direct {
 		config.Dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return env.forwardTo(ctx, t.namespace, t.pod, apiPort)

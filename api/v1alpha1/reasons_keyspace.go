@@ -28,6 +28,9 @@ const (
 	// ReasonKeyspaceSoftDeleted means that the keyspace was deleted in the cluster, but can still be
 	// recovered. The message explains how to recover it or start empty.
 	ReasonKeyspaceSoftDeleted = "KeyspaceDeleted"
+	// ReasonKeyspaceAwaitingSource means that the cluster is a standby, which gets its keyspaces only from its
+	// source until it is promoted.
+	ReasonKeyspaceAwaitingSource = "AwaitingSource"
 	// ReasonKeyspaceImporting means that the keyspace is unavailable until an import finishes.
 	ReasonKeyspaceImporting = "Importing"
 	// ReasonKeyspaceContentsUnknown means that the members have not reported whether the keyspace contains

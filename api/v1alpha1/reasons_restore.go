@@ -64,6 +64,9 @@ const (
 	ReasonRestoreClusterDeleting = "ClusterDeleting"
 	// ReasonRestoreClusterPaused means that the cluster is paused. Set its spec.paused to false.
 	ReasonRestoreClusterPaused = "Paused"
+	// ReasonRestoreClusterReplicating means that the cluster has spec.replicaOf, is a replica or is fenced. A restore
+	// would make it writable next to its primary.
+	ReasonRestoreClusterReplicating = "ClusterReplicating"
 	// ReasonRestoreClusterHibernated means that the cluster is hibernated. Set its spec.hibernated to false.
 	ReasonRestoreClusterHibernated = "Hibernated"
 	// ReasonRestoreClusterConfigInvalid means that the cluster's spec is invalid. Correct it.

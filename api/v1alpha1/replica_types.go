@@ -40,7 +40,8 @@ type ReplicaSpec struct {
 	Promote PromotionMode `json:"promote,omitempty"`
 
 	// DiscardDataAtRevision allows replacing the store's data, if it is at exactly this revision. Without it,
-	// the store must be empty, or have been fenced by the promotion of the source.
+	// the store must be empty, or have been fenced by the promotion of the source. It has no effect on a promoted
+	// store that is not fenced.
 	//
 	// +optional
 	// +kubebuilder:validation:Minimum=1
@@ -81,6 +82,11 @@ type ReplicaStatus struct {
 	//
 	// +optional
 	LagSeconds *int64 `json:"lagSeconds,omitempty"`
+
+	// AllKeyspaces is true for a standby, which follows all keyspaces of its source.
+	//
+	// +optional
+	AllKeyspaces bool `json:"allKeyspaces,omitempty"`
 
 	// Promote is the value of spec.replicaOf.promote that the operator last acted on.
 	//

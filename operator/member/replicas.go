@@ -51,8 +51,10 @@ type Replica struct {
 	Revision int64
 	// HasSource is set from the start of a replica until its promotion.
 	HasSource bool
-	Tag       string
-	Lag       time.Duration
+	// AllKeyspaces is set for the default keyspace of a standby, and BelongsToStandby for its other keyspaces.
+	AllKeyspaces, BelongsToStandby bool
+	Tag                            string
+	Lag                            time.Duration
 	// Error is the reason why replication is failing, and PromotionError why the last promotion was refused.
 	Error, PromotionError string
 	PromotionRequested    bool
@@ -114,6 +116,7 @@ func callReplicas[R any](ctx context.Context, e *EtcdClient, endpoints []string,
 		Phase: v1alpha1.ReplicaPhase(r.GetPhase().Name()), Revision: r.GetRevision(), HasSource: r.GetSource() != nil, Tag: r.GetSource().GetTag(),
 		Lag: time.Duration(r.GetLagMillis()) * time.Millisecond, Error: r.GetError(), PromotionError: r.GetPromotionError(),
 		PromotionRequested: r.GetPromotionRequested(), Fenced: r.GetFenced(), Details: r.Details(),
+		AllKeyspaces: r.GetAllKeyspaces(), BelongsToStandby: r.GetSource() != nil && len(r.GetSource().GetEndpoints()) == 0,
 	}
 	for _, k := range resp.GetKeyspaces() {
 		out.Lag = max(out.Lag, time.Duration(k.GetLagMillis())*time.Millisecond)

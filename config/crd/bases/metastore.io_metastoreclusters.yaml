@@ -2241,7 +2241,8 @@ spec:
                   discardDataAtRevision:
                     description: |-
                       DiscardDataAtRevision allows replacing the store's data, if it is at exactly this revision. Without it,
-                      the store must be empty, or have been fenced by the promotion of the source.
+                      the store must be empty, or have been fenced by the promotion of the source. It has no effect on a promoted
+                      store that is not fenced.
                     format: int64
                     minimum: 1
                     type: integer
@@ -3728,6 +3729,10 @@ spec:
                 description: Replica is the state of replication. It is set whenever
                   the Replicating condition is known.
                 properties:
+                  allKeyspaces:
+                    description: AllKeyspaces is true for a standby, which follows
+                      all keyspaces of its source.
+                    type: boolean
                   lagSeconds:
                     description: |-
                       LagSeconds is the time since the replica last had all writes of its source, rounded down to a multiple

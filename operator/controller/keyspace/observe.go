@@ -97,7 +97,7 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	}
 	c := o.cluster
 	available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable)
-	o.plannerState.ClusterDeleting = c.DeletionTimestamp != nil
+	o.plannerState.ClusterDeleting, o.plannerState.ClusterIsStandby = c.DeletionTimestamp != nil, isStandby(c)
 	switch {
 	// A terminating cluster keeps serving a keyspace that must be backed up before deletion, because the
 	// cluster's finalizer waits for that backup.

@@ -15,16 +15,28 @@ import (
 func (r *Reconciler) reconcileReplica(ctx context.Context, o *observedKeyspace, d keyspace.Decision) keyspace.Decision {
 	k, w := o.keyspaceObject, &o.plannerState
 	o.replica = replica.Store{Object: k, Spec: k.Spec.ReplicaOf, LastStatus: k.Status.Replica, Keyspace: w.Name}
-	if w.ObservedKeyspace == nil || w.Deleting || w.RestorePendingReason != nil || d.Action != keyspace.NoAction {
+	if w.ObservedKeyspace == nil || w.Deleting || w.RestorePendingReason != nil {
 		return d
 	}
 	if !o.cluster.Spec.Keyspaces.AllowReplicas {
 		o.replica.NotAllowed = fmt.Sprintf("MetaStoreCluster %s does not allow spec.replicaOf; its owner can set spec.keyspaces.allowReplicas", cluster.ClusterKeyForKeyspace(k))
 	}
 	o.replica.Observe(ctx, o.clusterConn.keyspaceClient, o.clusterConn.Endpoints)
-	o.replica.Apply(ctx, r.APIReader, r.EventRecorder)
+	if d.Action == keyspace.NoAction || o.replica.WantsPromotion() {
+		o.replica.Apply(ctx, r.APIReader, r.EventRecorder)
+	}
 	if report := o.replica.Report(); report.BlocksReady && (d.KeyspaceReady || d.Reason == v1alpha1.ReasonKeyspaceImporting) {
 		return keyspace.Decision{Reason: report.Reason, Message: report.Message, Stalled: report.Stalled}
 	}
 	return d
+}
+
+// isStandby reports whether a cluster follows all keyspaces of another one, or may be about to. A keyspace that the
+// operator created there would accept writes, and could then never follow its source.
+func isStandby(c *v1alpha1.MetaStoreCluster) bool {
+	spec, status := c.Spec.ReplicaOf, c.Status.Replica
+	if status != nil && status.Phase != v1alpha1.ReplicaNone {
+		return status.AllKeyspaces
+	}
+	return spec != nil && spec.Keyspace == "" && spec.Promote == ""
 }

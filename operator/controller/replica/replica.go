@@ -51,6 +51,9 @@ type Store struct {
 func (s *Store) Observe(ctx context.Context, members member.ReplicaAdmin, endpoints []string) {
 	s.members, s.endpoints = members, endpoints
 	s.record(members.GetReplica(ctx, endpoints, s.Keyspace))
+	if s.observed != nil && s.observed.BelongsToStandby {
+		s.Spec = nil // only the cluster's owner may redirect or promote it
+	}
 }
 
 func (s *Store) record(r member.Replica, err error) {
@@ -64,7 +67,7 @@ func (s *Store) Apply(ctx context.Context, secrets client.Reader, recorder event
 	if s.observed == nil {
 		return
 	}
-	w := plan.State{Spec: s.Spec, Observed: *s.observed, SourceProblem: s.NotAllowed}
+	w := plan.State{Spec: s.Spec, Observed: *s.observed, NotAllowed: s.NotAllowed}
 	if s.LastStatus != nil {
 		w.LastPromote = s.LastStatus.Promote
 	}
@@ -127,12 +130,16 @@ func (s *Store) readSource(ctx context.Context, secrets client.Reader) (member.R
 // IsReadOnly reports whether the operator must leave the store's users and history alone, because they belong to
 // a source, or will be replaced with those of one.
 func (s *Store) IsReadOnly() bool {
-	status := s.Status()
-	if status == nil {
-		return s.Spec != nil
+	r := s.observed
+	if r == nil {
+		return s.LastStatus == nil && s.Spec != nil || s.LastStatus != nil && s.LastStatus.Phase != v1alpha1.ReplicaPromoted
 	}
-	return status.Phase != v1alpha1.ReplicaPromoted || s.observed != nil && s.observed.Fenced
+	isAboutToStart := r.Phase == v1alpha1.ReplicaNone && r.Revision <= 1 && s.Spec != nil && !s.WantsPromotion()
+	return r.HasSource || r.Fenced || isAboutToStart
 }
+
+// WantsPromotion reports whether the spec requests a promotion, which must not wait for the object's other steps.
+func (s *Store) WantsPromotion() bool { return s.Spec != nil && s.Spec.Promote != "" }
 
 // IsChanging reports whether the replica is starting or being promoted, which no Kubernetes event announces
 // the end of.
@@ -150,7 +157,7 @@ func (s *Store) Status() *v1alpha1.ReplicaStatus {
 	if r.Phase == v1alpha1.ReplicaNone && !r.Fenced && s.Spec == nil {
 		return nil
 	}
-	status := &v1alpha1.ReplicaStatus{Phase: r.Phase}
+	status := &v1alpha1.ReplicaStatus{Phase: r.Phase, AllKeyspaces: r.AllKeyspaces}
 	if r.HasSource {
 		status.LagSeconds = new(int64(r.Lag.Truncate(lagStep).Seconds()))
 	}
@@ -192,8 +199,10 @@ func (s *Store) Report() Report {
 		return waiting(v1alpha1.ReasonReplicaFailing, fmt.Sprintf("the replica is at revision %d: %s", r.Revision, r.Error))
 	case r.Phase == v1alpha1.ReplicaStarting || r.Phase == v1alpha1.ReplicaLoading:
 		return waiting(v1alpha1.ReasonReplicaLoading, r.Details)
-	case r.HasSource && (r.PromotionRequested || s.Spec != nil && s.Spec.Promote != ""):
+	case r.HasSource && r.PromotionRequested:
 		return Report{Condition: kube.TrueCondition(v1alpha1.ReasonReplicaPromoting, r.Details), BlocksReady: true}
+	case r.HasSource && s.WantsPromotion():
+		return Report{Condition: kube.TrueCondition(v1alpha1.ReasonReplicaFollowing, r.Details+"; the promotion has not been requested yet"), BlocksReady: true}
 	case r.HasSource:
 		return Report{Condition: kube.TrueCondition(v1alpha1.ReasonReplicaFollowing, r.Details)}
 	case r.Fenced:

@@ -118,6 +118,8 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 	if available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable); available != nil {
 		f.DataLost = available.Reason == v1alpha1.ReasonDataLost
 	}
+	replicating := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionReplicating)
+	f.IsReplicating = c.Spec.ReplicaOf != nil || replicating != nil && replicating.Status != metav1.ConditionUnknown && replicating.Reason != v1alpha1.ReasonReplicaPromoted
 	o.plannerState.Cluster = f
 	f.RecreatedOnExistingPVCs = !f.HasServedClients && o.clusterIDFromPVCs() != ""
 	f.PVCsTerminating = slices.ContainsFunc(o.memberPVCs, func(pvc *corev1.PersistentVolumeClaim) bool {

@@ -66,6 +66,8 @@ func planActiveKeyspace(w *State) Decision {
 		}
 	case w.SecretNeedsWrite:
 		return Decision{Action: WriteSecret, Reason: v1alpha1.ReasonKeyspaceSecretDiffers, Message: fmt.Sprintf("Writing the keyspace's endpoint and credentials to Secret %s", w.SecretName)}
+	case p == nil && w.ClusterIsStandby:
+		return Decision{Reason: v1alpha1.ReasonKeyspaceAwaitingSource, Message: fmt.Sprintf("The cluster has spec.replicaOf; waiting until it receives keyspace %s from its source, or is promoted", w.Name)}
 	case p == nil && w.PreviouslyCreated:
 		return Decision{
 			Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceCreating, EmitWarningEvent: true,

@@ -25,6 +25,8 @@ func TestNext(t *testing.T) {
 		{"new", State{SecretNeedsWrite: true}, "WriteSecret SecretDiffers"},
 		{"with a Secret", State{}, "CreateKeyspace KeyspaceMissing"},
 		{"lost with its cluster", State{PreviouslyCreated: true}, "CreateKeyspace KeyspaceMissing, warning"},
+		{"on a standby", State{PreviouslyCreated: true, ClusterIsStandby: true}, "- AwaitingSource"},
+		{"a replica that needs more quota", State{ObservedKeyspace: there(func(k *member.Keyspace) { k.IsImporting = true }), PendingLimitsUpdate: &member.KeyspaceSettings{}}, "LimitKeyspace LimitsDiffer"},
 		{"there", State{ObservedKeyspace: there()}, "- Serving, ready"},
 		{"changed", State{ObservedKeyspace: there(), DesiredSettings: member.KeyspaceSettings{MaxWatchers: 1}}, "ChangeKeyspace SettingsDiffer"},
 		{"another authority", State{ObservedKeyspace: there(), DesiredSettings: member.KeyspaceSettings{ClientCA: []byte("a")}}, "ChangeKeyspace SettingsDiffer"},

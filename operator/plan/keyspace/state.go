@@ -59,6 +59,8 @@ type State struct {
 	// BootstrapRestoreRunning is true if the restore in spec.bootstrap has started its Job and has not
 	// failed.
 	BootstrapRestoreRunning bool
+	// ClusterIsStandby is true if the cluster gets its keyspaces from a source, so that the operator creates none.
+	ClusterIsStandby bool
 	// ObservedKeyspace is the keyspace as the members report it, or nil if it does not exist.
 	ObservedKeyspace *member.Keyspace
 	// SoftDeletedKeyspaceExists is true if the cluster has a soft-deleted keyspace with this name.

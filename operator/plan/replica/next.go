@@ -22,6 +22,8 @@ type State struct {
 	// Source is the source in Spec, with the contents of its Secrets. It is invalid if SourceProblem is set.
 	Source        member.ReplicaSource
 	SourceProblem string
+	// NotAllowed, if set, explains why the object may not have Spec.
+	NotAllowed string
 	// LastPromote is status.replica.promote.
 	LastPromote v1alpha1.PromotionMode
 	Observed    member.Replica
@@ -58,30 +60,32 @@ func Next(w State) Decision {
 		spec = &v1alpha1.ReplicaSpec{}
 	}
 	isPromotionPending, isOwn := r.PromotionRequested || r.PromotionError != "", strings.HasPrefix(r.Tag, tagPrefix)
+	// Discard the data only once, and not again when a Secret changes.
+	discard := spec.DiscardDataAtRevision
+	if isOwn && strings.HasSuffix(r.Tag, fmt.Sprint("/", discard)) {
+		discard = 0
+	}
 	switch {
-	// A promotion that was requested from the command line is left alone.
-	case w.Spec != nil && spec.Promote == "" && w.LastPromote != "" && isPromotionPending:
-		return Decision{Action: Abort}
 	case w.Spec == nil && r.Phase == v1alpha1.ReplicaStarting && isOwn:
 		return Decision{Action: Abort}
-	case w.Spec == nil:
+	case w.Spec == nil, r.Phase == v1alpha1.ReplicaPromoted && (spec.Promote != "" || !r.Fenced):
 		return Decision{}
-	case r.Phase == v1alpha1.ReplicaPromoted && (spec.Promote != "" || !r.Fenced && spec.DiscardDataAtRevision != r.Revision):
-		return Decision{}
+	case w.NotAllowed != "":
+		return Decision{Problem: w.NotAllowed}
+	// A promotion that was requested from the command line is left alone.
+	case spec.Promote == "" && w.LastPromote != "" && isPromotionPending:
+		return Decision{Action: Abort}
 	// Otherwise, two stores that both have the field would take over from each other forever.
 	case !r.HasSource && spec.Promote != "":
-		return Decision{Problem: "spec.replicaOf.promote is set, but this is not a replica; remove promote to start one, or remove spec.replicaOf"}
+		return Decision{Problem: "spec.replicaOf.promote is set, but this is not a replica; remove spec.replicaOf to keep the store as it is, or only promote to start a replica"}
 	case spec.Promote == v1alpha1.PromotionForce:
 		return Decision{Action: ForcePromote}
 	case w.SourceProblem != "":
 		return Decision{Problem: w.SourceProblem}
+	case discard != 0 && spec.Promote != "":
+		return Decision{Problem: "spec.replicaOf.discardDataAtRevision takes effect only without promote; remove one of them"}
 	case r.Tag != w.Source.Tag:
-		d := Decision{Action: Start}
-		// Discard the data only once, and not again when a Secret changes.
-		if spec.Promote == "" && (!isOwn || !strings.HasSuffix(r.Tag, fmt.Sprint("/", spec.DiscardDataAtRevision))) {
-			d.DiscardDataAtRevision = spec.DiscardDataAtRevision
-		}
-		return d
+		return Decision{Action: Start, DiscardDataAtRevision: discard}
 	case spec.Promote != "" && !isPromotionPending:
 		return Decision{Action: Promote}
 	}

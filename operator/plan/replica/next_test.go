@@ -54,7 +54,11 @@ func TestNext(t *testing.T) {
 		"promote without a replica":      {state: State{Spec: &spec{Promote: force}, Observed: in(none)}, hasProblem: true},
 		"old manifest":                   {state: State{Spec: &spec{}, SourceProblem: "x", Observed: in(promoted)}},
 		"old manifest with a discard":    {state: State{Spec: &spec{DiscardDataAtRevision: 5}, Observed: in(promoted)}},
-		"former primary with a discard":  {state: State{Spec: &spec{DiscardDataAtRevision: 7}, Observed: in(promoted)}, want: Start, discard: 7},
+		"old manifest that matches":      {state: State{Spec: &spec{DiscardDataAtRevision: 7}, Observed: in(promoted)}},
+		"former primary with a discard":  {state: State{Spec: &spec{DiscardDataAtRevision: 7}, Observed: in(none)}, want: Start, discard: 7},
+		"discard with promote":           {state: State{Spec: &spec{DiscardDataAtRevision: 7, Promote: graceful}, Observed: in(following, refused)}, hasProblem: true},
+		"promote after a discard":        {state: State{Spec: &spec{DiscardDataAtRevision: 5, Promote: graceful}, Observed: in(following, tagged(Tag("uid", source, 5)))}, want: Promote},
+		"force without permission":       {state: State{Spec: &spec{Promote: force}, NotAllowed: "x", Observed: in(following)}, hasProblem: true},
 		"fenced former primary":          {state: State{Spec: &spec{}, Observed: in(promoted, fenced)}, want: Start},
 		"fenced, with promote left":      {state: State{Spec: &spec{Promote: graceful}, Observed: in(promoted, fenced)}},
 	} {

@@ -161,6 +161,9 @@ func (w *State) checkClusterPreconditions() *Decision {
 		return wait(0, v1alpha1.ReasonRestoreClusterPaused, "Waiting for the cluster to be unpaused")
 	case c.Hibernated && w.Mode == v1alpha1.RestoreInPlace:
 		return wait(0, v1alpha1.ReasonRestoreClusterHibernated, "The cluster is hibernated; set its spec.hibernated to false")
+	case c.IsReplicating && w.Mode == v1alpha1.RestoreInPlace:
+		return fail(v1alpha1.ReasonRestoreClusterReplicating, "The cluster has spec.replicaOf, is a replica or is fenced, and a restore would make it "+
+			"writable next to its primary; promote or unfence it, remove spec.replicaOf, and create the restore again")
 	case c.SpecError != "": // with an invalid spec, the restored member's configuration is not updated
 		return wait(0, v1alpha1.ReasonRestoreClusterConfigInvalid, "The cluster's spec is invalid: "+c.SpecError)
 	case w.Mode == v1alpha1.RestoreInPlace && c.RecreatedOnExistingPVCs && !c.DataLost:

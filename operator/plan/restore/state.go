@@ -104,6 +104,8 @@ type ClusterState struct {
 	// this name.
 	PVCsTerminating              bool
 	Paused, Hibernated, Deleting bool
+	// IsReplicating is true if the cluster has spec.replicaOf, or is known to be a replica or fenced.
+	IsReplicating bool
 	// Available is true if a quorum is serving.
 	Available bool
 	// ReadyMessage is the message of the cluster's Ready condition.

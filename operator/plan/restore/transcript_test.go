@@ -69,7 +69,7 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 // has its finalizer. Each line has one of these forms:
 //
 //	mode InPlace [bump=10] [backup] | deleting | free | finished | at STEP since=10s
-//	cluster [begins-with=r] [begun] [paused] [hibernated] [deleting] [available] [revision=9]
+//	cluster [begins-with=r] [begun] [paused] [hibernated] [replica] [deleting] [available] [revision=9]
 //	        [confirmed] [recovering] [recovered] [locked] [served] [started=10s]
 //	        [unreported] [lost] [ending] [invalid=why] [keyspace-revision=9] [keyspaces-unknown=why]
 //	carried-out | backup complete|failed|running | missing REASON | other NAME | claim [ending]
@@ -110,7 +110,7 @@ func parseLine(w *State, words []string, values map[string]string) error {
 		w.CurrentStep, w.StepStartedAt = v1alpha1.RestoreStepName(words[1]), ago(values["since"])
 	case "cluster":
 		w.Cluster = &ClusterState{
-			BootstrapRestoreName: values["begins-with"], HasServedClients: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"),
+			BootstrapRestoreName: values["begins-with"], HasServedClients: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"), IsReplicating: has("replica"),
 			Deleting: has("deleting"), Available: has("available"), ReadyMessage: "how it is", Revision: number(values["revision"]),
 			QuorumRecoveryApproved: has("confirmed"), NextRecoveryApprovalValue: "store/2", QuorumRecoveryInProgress: has("recovering"), QuorumRecovered: has("recovered"), PasswordRejected: has("locked"), FirstMemberHasServedClients: has("served"),
 			RecreatedOnExistingPVCs: has("unreported"), DataLost: has("lost"), PVCsTerminating: has("ending"), SpecError: values["invalid"],

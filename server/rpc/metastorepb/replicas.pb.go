@@ -194,7 +194,8 @@ type Replica struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Phase    ReplicaPhase           `protobuf:"varint,2,opt,name=phase,proto3,enum=metastore.v1.ReplicaPhase" json:"phase,omitempty"`
-	// The source without its certificates and password. It is absent after the promotion.
+	// The source without its certificates and password. It is absent after the promotion, and has no endpoints
+	// if a standby has made this keyspace a replica.
 	Source   *ReplicaSource `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
 	Revision int64          `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The source's revision when it was last polled.
@@ -216,7 +217,9 @@ type Replica struct {
 	// The promotion has fenced the source.
 	SourceFenced bool `protobuf:"varint,13,opt,name=source_fenced,json=sourceFenced,proto3" json:"source_fenced,omitempty"`
 	// This keyspace was fenced by a replica of its own.
-	Fenced        bool `protobuf:"varint,14,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	Fenced bool `protobuf:"varint,14,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	// This default keyspace belongs to a standby, and follows all keyspaces of its source.
+	AllKeyspaces  bool `protobuf:"varint,15,opt,name=all_keyspaces,json=allKeyspaces,proto3" json:"all_keyspaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -345,6 +348,13 @@ func (x *Replica) GetSourceFenced() bool {
 func (x *Replica) GetFenced() bool {
 	if x != nil {
 		return x.Fenced
+	}
+	return false
+}
+
+func (x *Replica) GetAllKeyspaces() bool {
+	if x != nil {
+		return x.AllKeyspaces
 	}
 	return false
 }
@@ -794,7 +804,7 @@ const file_metastorepb_replicas_proto_rawDesc = "" +
 	"\x03key\x18\x05 \x01(\fR\x03key\x12\x1a\n" +
 	"\busername\x18\x06 \x01(\tR\busername\x12\x1a\n" +
 	"\bpassword\x18\a \x01(\tR\bpassword\x12\x10\n" +
-	"\x03tag\x18\b \x01(\tR\x03tag\"\x8c\x04\n" +
+	"\x03tag\x18\b \x01(\tR\x03tag\"\xb1\x04\n" +
 	"\aReplica\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.metastore.v1.ReplicaPhaseR\x05phase\x123\n" +
@@ -811,7 +821,8 @@ const file_metastorepb_replicas_proto_rawDesc = "" +
 	"\x11promoted_revision\x18\v \x01(\x03R\x10promotedRevision\x12\x16\n" +
 	"\x06forced\x18\f \x01(\bR\x06forced\x12#\n" +
 	"\rsource_fenced\x18\r \x01(\bR\fsourceFenced\x12\x16\n" +
-	"\x06fenced\x18\x0e \x01(\bR\x06fenced\"\x9f\x01\n" +
+	"\x06fenced\x18\x0e \x01(\bR\x06fenced\x12#\n" +
+	"\rall_keyspaces\x18\x0f \x01(\bR\fallKeyspaces\"\x9f\x01\n" +
 	"\x13ReplicaStartRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x123\n" +
 	"\x06source\x18\x02 \x01(\v2\x1b.metastore.v1.ReplicaSourceR\x06source\x127\n" +

@@ -229,6 +229,7 @@ func describe(k keyspace) *metastorepb.Replica {
 	}
 	if c := r.Source; c != nil {
 		d.Source = &metastorepb.ReplicaSource{Endpoints: c.Endpoints, Keyspace: c.Keyspace, Username: c.Username, Tag: c.Tag}
+		d.AllKeyspaces = c.AllKeyspaces
 		d.LagMillis = max(time.Now().UnixMilli()-max(r.SyncedAtUnixMillis, r.StartedAtUnixMillis), 0)
 	} else if p := r.Promotion; p != nil {
 		d.Phase, d.PromotedRevision, d.Forced, d.SourceFenced = metastorepb.ReplicaPhase_REPLICA_PROMOTED, p.Revision, p.Forced, p.SourceFenced

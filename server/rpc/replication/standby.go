@@ -83,7 +83,9 @@ func (s *session) followKeyspace(ctx context.Context, theirs *metastorepb.Keyspa
 			}
 			return s.followKeyspace(ctx, theirs)
 		}
-		if err != nil {
+		if errors.Is(err, errHasData) {
+			return fmt.Errorf("%w; delete it here, or replace all such keyspaces: start the standby again and discard its data at revision %d", errHasData, s.k.rev())
+		} else if err != nil {
 			return err
 		}
 		s.sourceKeyspaceIDs[theirs.Name] = theirs.Id

@@ -106,6 +106,9 @@ func (m *Manager) start(ctx context.Context, k keyspace, src *source, o startOpt
 			if c.ClusterID != r.Source.ClusterID {
 				return 0, fmt.Errorf("%w; to follow it anyway, discard the replica's data at revision %d", errDifferentCluster(c.ClusterID, r.Source.ClusterID), rev)
 			}
+			if o.discardDataAtRevision != 0 {
+				return 0, fmt.Errorf("the replica is not at revision %d; to load a new snapshot, discard its data at revision %d", o.discardDataAtRevision, rev)
+			}
 			endSession(r)
 			r.Source, r.ParentID, r.Error = c, o.parentID, ""
 			return 0, nil

@@ -245,6 +245,7 @@ func TestPromotionIsRefusedOrAborted(t *testing.T) {
 	requireForwarding()
 	mustRefuse(t, m, "the hashes differ", "promote")
 	requireForwarding()
+	mustRefuse(t, m, "not at revision 1000", "start", proxy.sourceFlag(), "--discard-data-at-revision=1000")
 	// The advice in that error works, although the replica has advanced since.
 	mustReplica(t, m, "Following", "start", proxy.sourceFlag(), "--discard-data-at-revision=1")
 	if n := strings.Count(m.Output.String(), "loaded a snapshot"); n != 2 {

@@ -99,11 +99,18 @@ func writeAtRate(t *testing.T, c *clientv3.Client, during func()) *durations {
 type durations struct {
 	mu  sync.Mutex
 	all []time.Duration
+	// maxGap is the longest time between two calls to add, the last of which was at lastAdd.
+	maxGap  time.Duration
+	lastAdd time.Time
 }
 
 func (d *durations) add(v time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if len(d.all) > 0 {
+		d.maxGap = max(d.maxGap, time.Since(d.lastAdd))
+	}
+	d.lastAdd = time.Now()
 	d.all = append(d.all, v.Round(100*time.Microsecond))
 }
 
@@ -118,5 +125,5 @@ func (d *durations) String() string {
 	defer d.mu.Unlock()
 	slices.Sort(d.all)
 	n := len(d.all)
-	return fmt.Sprintf("%d, p50 %s, p99 %s, maximum %s", n, d.all[n/2], d.all[n*99/100], d.all[n-1])
+	return fmt.Sprintf("%d, p50 %s, p99 %s, maximum %s; longest gap %s", n, d.all[n/2], d.all[n*99/100], d.all[n-1], d.maxGap.Round(time.Millisecond))
 }
