@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"time"
 
 	. "github.com/onsi/ginkgo/v2"
@@ -12,7 +13,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/resources"
 )
 
 var _ = Describe("A standby", func() {
@@ -58,7 +58,8 @@ var _ = Describe("A standby", func() {
 			ReplicaOf: &v1alpha1.ReplicaSpec{Endpoints: []string{"http://unused.invalid:2379"}, Promote: v1alpha1.PromotionForce},
 		})
 		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReady, v1alpha1.ReasonKeyspaceAwaitingSource)
-		t.run(ctx, "kubectl exec east-0 -- metastore keyspace create --user=root:top "+resources.KeyspaceName(namespace, "green"))
+		name := regexp.MustCompile(namespace + `-green-\w+`).FindString(meta.FindStatusCondition(green.Status.Conditions, v1alpha1.ConditionReady).Message)
+		t.run(ctx, "kubectl exec east-0 -- metastore keyspace create --user=root:top "+name)
 		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaFollowing)
 		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReady, v1alpha1.ReasonKeyspaceServing)
 

@@ -19,7 +19,8 @@ var seed = []MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals:
 // change the built objects. Most are read by the planner (autoGrow also affects the default quota). The TLS
 // modes are passed to the builder separately, see TestGoldenSecure, and the controller reads the certificate
 // sources. AllowsNamespace handles allowedNamespaces, and the keyspace controller handles the limits.
-var planned = []string{".keyspaces.allowedNamespaces", ".keyspaces.limits", ".keyspaces.maxGroups", ".replicas", ".storage.autoGrow", ".tls", ".auth", ".repair", ".update", ".paused", ".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap"}
+// Package controller/replica applies replicaOf and allowReplicas.
+var planned = []string{".keyspaces.allowedNamespaces", ".keyspaces.allowReplicas", ".replicaOf", ".keyspaces.limits", ".keyspaces.maxGroups", ".replicas", ".storage.autoGrow", ".tls", ".auth", ".repair", ".update", ".paused", ".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap"}
 
 // TestEveryFieldHasAnEffect changes each field of the full spec in turn, and expects the built objects to
 // change.
