@@ -85,7 +85,18 @@ var _ = Describe("A standby", func() {
 		east.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaPromoted)
 		east.awaitReady(ctx)
 		writer.verifyWrites(ctx, connect(east))
-		Expect(east.openKeyspace(ctx, blue).Delete(ctx, "tenant")).To(HaveField("Deleted", int64(1)))
+		Expect(east.openKeyspace(ctx, blue).Put(ctx, "forced", "")).Error().NotTo(HaveOccurred())
+
+		By("moving a tenant with only its own Secret")
+		east.edit(ctx, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.AllowReplicas = true })
+		secret, _ := east.clientSecret(ctx, blue.Status.SecretName)
+		moved := east.createKeyspace(ctx, "moved", v1alpha1.MetaStoreKeyspaceSpec{
+			ReplicaOf: &v1alpha1.ReplicaSpec{Endpoints: []string{string(secret.Data["endpoint"])}, TLSSecretRef: &v1alpha1.SecretRef{Name: secret.Name}},
+		})
+		awaitKeyspaceReason(ctx, moved, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaFollowing)
+		t.run(ctx, `kubectl patch metastorekeyspace moved --type=merge -p '{"spec": {"replicaOf": {"promote": "Graceful"}}}'`)
+		t.run(ctx, "kubectl wait metastorekeyspace/moved --for=jsonpath='{.status.replica.phase}'=Promoted --timeout=4m")
+		Expect(east.openKeyspace(ctx, moved).Delete(ctx, "tenant")).To(HaveField("Deleted", int64(1)))
 	}, NodeTimeout(10*time.Minute))
 })
 

@@ -149,6 +149,7 @@ var examples = map[string]string{
 	"retention":        "{keepLast: 1}",
 	"autoCompaction":   "{mode: Periodic, retention: 1h}",
 	"until":            "{time: latest}",
+	"replicaOf":        "{endpoints: ['http://etcd.test:2379']}",
 }
 
 // siblings maps a field to the other fields of the same object that it requires. A null value marks a field
@@ -165,4 +166,5 @@ var siblings = map[string]string{
 	"backupRef":          "{artifact: null}",
 	"scheduleRef":        "{artifact: null}",
 	"etcdSnapshot":       "{artifact: null}",
+	"replicaOf":          "{auth: {rootCredentialsSecretRef: {name: root}}}",
 }
