@@ -41,6 +41,15 @@ func scrapeMembers(t *testing.T, engine string) []string {
 	if _, err := keyspaces.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: "a"}); err != nil {
 		t.Fatal(err)
 	}
+	// Others exist only for a replica, which cannot start until the members have agreed on their feature level.
+	start := &metastorepb.ReplicaStartRequest{Keyspace: "a", Source: &metastorepb.ReplicaSource{Endpoints: endpoints}}
+	for ticker := time.Tick(100 * time.Millisecond); ; <-ticker {
+		if _, err := metastorepb.NewReplicasClient(client.ActiveConnection()).Start(ctx, start); err == nil {
+			break
+		} else if ctx.Err() != nil {
+			t.Fatal(err)
+		}
+	}
 	var out []string
 	for _, endpoint := range endpoints {
 		out = append(out, scrape(ctx, t, endpoint)...)
