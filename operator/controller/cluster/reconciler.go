@@ -6,8 +6,8 @@
 // A reconcile executes at most one step, never sleeps, and updates the status even if the step failed. The
 // NetworkPolicy, the keyspace DNS names and the owners of the CA Secret are reconciled in addition to the
 // step, because no member depends on them. Upgrades are finished, Raft groups are balanced and
-// spec.replicaOf is applied only when no step is left. A reconcile writes nothing if nothing has changed, and the
-// operator can be restarted between any two API calls.
+// spec.replicaOf is applied only when no step is left, except that a promotion does not wait. A reconcile writes
+// nothing if nothing has changed, and the operator can be restarted between any two API calls.
 //
 // Package controller registers the Reconciler with the manager. Package restore uses this package for the PVC
 // annotation through which a cluster and its restore coordinate, and for the members' image.

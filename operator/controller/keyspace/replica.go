@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/operator/plan/keyspace"
 )
 
-// reconcileReplica applies spec.replicaOf once the keyspace needs no other step. It returns d, or the reason why
-// replication keeps the keyspace from being ready.
+// reconcileReplica applies spec.replicaOf once the keyspace needs no other step, or immediately if it requests a
+// promotion. It returns d, or the reason why replication keeps the keyspace from being ready.
 func (r *Reconciler) reconcileReplica(ctx context.Context, o *observedKeyspace, d keyspace.Decision) keyspace.Decision {
 	k, w := o.keyspaceObject, &o.plannerState
 	o.replica = replica.Store{Object: k, Spec: k.Spec.ReplicaOf, LastStatus: k.Status.Replica, Keyspace: w.Name}

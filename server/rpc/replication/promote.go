@@ -106,8 +106,8 @@ func (s *session) compareHashes(ctx context.Context) error {
 	return nil
 }
 
-// hashSource returns the source's HashKV. For etcd it hashes a snapshot, because an etcd member applies no writes
-// while it serves that RPC, which takes up to five seconds per gigabyte.
+// hashSource returns the source's KV hash. If the source is etcd, the hash is computed from a snapshot: etcd's
+// HashKV holds the backend's read lock for the whole scan, which blocks the member's writes for seconds.
 func (s *session) hashSource(ctx context.Context) (h mvcc.KVHash, err error) {
 	info, err := s.src.updateFences(ctx, &metastorepb.FenceUpdateRequest{})
 	if err != nil {
