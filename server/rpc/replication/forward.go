@@ -95,12 +95,12 @@ func awaitSourceRevision(ctx context.Context, k keyspace, rev int64) error {
 }
 
 // withSource calls the source, and retries as long as that cannot repeat a write. It waits while a promotion is in
-// progress.
-func (m *Manager) withSource(clientCtx context.Context, k keyspace, isWrite bool, call func(context.Context, *connection) error) error {
-	ctx, cancel := context.WithTimeout(clientCtx, requestTimeout)
+// progress. It starts no attempt after requestTimeout, but lets the last one finish, so that the error says what is
+// wrong with the source.
+func (m *Manager) withSource(ctx context.Context, k keyspace, isWrite bool, call func(context.Context, *connection) error) (err error) {
+	retries, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	err := errors.New("writes are paused for a promotion")
-	for waited := error(nil); waited == nil; waited = sleep(ctx, forwardRetryInterval) {
+	for waited := error(nil); waited == nil; waited = sleep(retries, forwardRetryInterval) {
 		r := k.replication()
 		switch r.Phase {
 		case state.PhasePrimary:
@@ -108,6 +108,7 @@ func (m *Manager) withSource(clientCtx context.Context, k keyspace, isWrite bool
 		case state.PhaseStarting, state.PhaseLoading:
 			return rpcerr.ToGRPC(mvcc.ErrRetired)
 		case state.PhasePromoting:
+			err = errors.New("writes are paused for a promotion")
 			continue
 		}
 		var c *connection
@@ -120,7 +121,7 @@ func (m *Manager) withSource(clientCtx context.Context, k keyspace, isWrite bool
 			err = errors.New("the source is fenced, or has a CORRUPT alarm")
 		case isAuthError(err) || errors.Is(err, rpctypes.ErrGRPCNoLeader):
 			c.abandon()
-		case clientCtx.Err() == nil && (status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded):
+		case ctx.Err() == nil && (status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded):
 			if c.abandon(); isWrite {
 				return status.Errorf(codes.Unavailable, "the replica's source did not confirm the request, which may still take effect: %s", status.Convert(err).Message())
 			}
@@ -130,8 +131,8 @@ func (m *Manager) withSource(clientCtx context.Context, k keyspace, isWrite bool
 			return nil
 		}
 	}
-	if clientCtx.Err() != nil {
-		return rpcerr.FromContext(clientCtx)
+	if ctx.Err() != nil {
+		return rpcerr.FromContext(ctx)
 	}
 	return status.Errorf(codes.Unavailable, "the replica cannot use its source: %s", status.Convert(err).Message())
 }
@@ -206,7 +207,7 @@ func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *s
 		select {
 		case <-connecting:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("connect to the source: %w", ctx.Err())
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -291,7 +292,9 @@ func (s *source) call(ctx context.Context, request proto.Message) (Response, err
 	case *pb.LeaseLeasesRequest:
 		return leases.LeaseLeases(ctx, r)
 	case *pb.LeaseKeepAliveRequest:
-		stream, err := leases.LeaseKeepAlive(ctx) // the stream ends when withSource cancels ctx
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel() // ends the stream
+		stream, err := leases.LeaseKeepAlive(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -17,8 +17,8 @@ import (
 const (
 	// pollInterval is how often a member looks for replicas to run, and a session polls its source's revision.
 	pollInterval = time.Second
-	// requestTimeout limits a request to a source, including the time that a forwarded one waits for a
-	// promotion. It matches etcd's default request timeout.
+	// requestTimeout limits a request to a source, and the time for which a forwarded one is retried or waits
+	// for a promotion. It matches etcd's default request timeout.
 	requestTimeout = 7 * time.Second
 	// maxConcurrentSnapshots limits how many snapshots of sources a member stores at a time.
 	maxConcurrentSnapshots = 2

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -255,6 +256,20 @@ func TestReplicaRefusesAndChangesNothing(t *testing.T) {
 	}
 	if must(replica.Get(ctx, "first", clientv3.WithSerializable()))(t).Count != 1 {
 		t.Error("the replica has lost its data")
+	}
+}
+
+// The retries of a forwarded request may end during an attempt to connect. The error must still be that attempt's.
+func TestReplicaReportsWhyItCannotForward(t *testing.T) {
+	t.Parallel()
+	etcd, m := member.StartEtcdCluster(t, 1)[0], member.StartCluster(t, member.StorageEngines()[0], 1)[0]
+	mustReplica(t, m, "Following", "start", sourceFlag(etcd))
+	etcd.Kill()
+	unresponsive := must(net.Listen("tcp", etcd.ClientAddr))(t)
+	defer unresponsive.Close()
+	_, err := member.Connect(t, m).Put(member.ContextWithTimeout(t, time.Minute), "key", "")
+	if want := "connect to the source: " + etcd.ClientURL() + ": "; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("a put returned %v, want %q", err, want)
 	}
 }
 
