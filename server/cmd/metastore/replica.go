@@ -147,7 +147,7 @@ func (c *connectionFlags) newReplicaPromoteCommand() *cobra.Command {
 		if _, err := r.Promote(ctx, &metastorepb.ReplicaPromoteRequest{Keyspace: r.keyspace, Force: force}); err != nil {
 			return err
 		}
-		s, err := r.await(ctx, func(s *metastorepb.Replica) bool { return !s.PromotionRequested })
+		s, err := r.await(ctx, func(s *metastorepb.ReplicaStatusResponse) bool { return !s.Replica.PromotionRequested })
 		// The table shows which keyspaces of a standby were promoted before a refusal.
 		if err := r.print(s, err); err != nil || s.Replica.Phase == metastorepb.ReplicaPhase_REPLICA_PROMOTED {
 			return err
@@ -161,11 +161,11 @@ func (c *connectionFlags) newReplicaPromoteCommand() *cobra.Command {
 // authErrors are what a client gets after a replica has replaced its users with those of the source.
 var authErrors = []error{rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty}
 
-// awaitStart waits until the replica follows its source. If it fails before it has changed any data, awaitStart
-// aborts it.
+// awaitStart waits until the replica follows its source, with all keyspaces if it is a standby. If it fails before
+// it has changed any data, awaitStart aborts it.
 func (r replicaClient) awaitStart(ctx context.Context) error {
-	s, err := r.await(ctx, func(s *metastorepb.Replica) bool {
-		return s.Phase != metastorepb.ReplicaPhase_REPLICA_LOADING && (s.Phase != metastorepb.ReplicaPhase_REPLICA_STARTING || s.Error != "")
+	s, err := r.await(ctx, func(s *metastorepb.ReplicaStatusResponse) bool {
+		return !slices.ContainsFunc(withKeyspaces(s), isStillStarting)
 	})
 	switch s.GetReplica().GetPhase() {
 	case metastorepb.ReplicaPhase_REPLICA_STARTING:
@@ -179,13 +179,26 @@ func (r replicaClient) awaitStart(ctx context.Context) error {
 	return r.print(s, err)
 }
 
+// isStillStarting reports whether a start has neither finished nor failed.
+func isStillStarting(k *metastorepb.Replica) bool {
+	switch k.Phase {
+	case metastorepb.ReplicaPhase_REPLICA_STARTING:
+		return k.Error == ""
+	case metastorepb.ReplicaPhase_REPLICA_LOADING:
+		return true
+	default:
+		// Before its first sync, a standby may not have listed the source's keyspaces.
+		return k.AllKeyspaces && k.SyncedAtMillis == 0 && k.Error == ""
+	}
+}
+
 // await polls the replica's status until done returns true, and prints each new problem on the way.
-func (r replicaClient) await(ctx context.Context, done func(*metastorepb.Replica) bool) (*metastorepb.ReplicaStatusResponse, error) {
+func (r replicaClient) await(ctx context.Context, done func(*metastorepb.ReplicaStatusResponse) bool) (*metastorepb.ReplicaStatusResponse, error) {
 	printed := map[string]bool{"": true}
 	for {
 		s, err := r.Status(ctx, &metastorepb.ReplicaStatusRequest{Keyspace: r.keyspace})
 		switch {
-		case err == nil && done(s.Replica):
+		case err == nil && done(s):
 			return s, nil
 		case ctx.Err() != nil:
 			return nil, errors.New("stopped waiting, but the cluster continues; see metastore replica status, and metastore replica abort")

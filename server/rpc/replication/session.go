@@ -171,8 +171,14 @@ func (s *session) run(ctx context.Context) error {
 		if err := s.syncCompaction(ctx); err != nil {
 			return err
 		}
-		g.Go(func() error { return s.trackLag(ctx) })
-		g.Go(func() error { return s.pollAndPromote(ctx) })
+		g.Go(func() error {
+			// Clients take a standby's first sync time to mean that its status lists all of its keyspaces.
+			if claimed.Source.AllKeyspaces && claimed.SyncedAtUnixMillis == 0 {
+				s.recordError(ctx, s.followKeyspaces(ctx))
+			}
+			g.Go(func() error { return s.trackLag(ctx) })
+			return s.pollAndPromote(ctx)
+		})
 		return s.follow(ctx)
 	})
 	return g.Wait()

@@ -49,7 +49,9 @@ func TestStandbyFollowsAllKeyspaces(t *testing.T) {
 	}
 	writeHistory(t, eastDefault, "default/")
 	writeHistory(t, eastA, "a/")
-	mustReplica(t, west, "Following", "start", sourceFlag(east))
+	if out, err := replicaCommand(west, "start", sourceFlag(east)); err != nil || strings.Count(out, "Following") != 3 {
+		t.Fatalf("start returned before all three keyspaces were loaded: %v\n%s", err, out)
+	}
 	requireInSync()
 	awaitSameContents(t, connectToKeyspace(t, east, "gone"), connectToKeyspace(t, west, "gone"))
 
