@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,9 @@ const (
 // ErrNotReplica means that a request was not forwarded, because the keyspace is no longer a replica. The caller
 // must serve the request itself.
 var ErrNotReplica = errors.New("replication: the keyspace is not a replica")
+
+// connectionErrorCodes are the codes of a call whose connection has failed, timed out or been closed.
+var connectionErrorCodes = []codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled}
 
 // Response is a response of etcd's API.
 type Response interface {
@@ -95,7 +99,7 @@ func awaitSourceRevision(ctx context.Context, k keyspace, rev int64) error {
 }
 
 // withSource calls the source, and retries as long as that cannot repeat a write. It waits while a promotion is in
-// progress. It starts no attempt after requestTimeout, but lets the last one finish, so that the error says what is
+// progress. It starts no call after requestTimeout, but lets the last one finish, so that the error says what is
 // wrong with the source.
 func (m *Manager) withSource(ctx context.Context, k keyspace, isWrite bool, call func(context.Context, *connection) error) (err error) {
 	retries, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -112,7 +116,7 @@ func (m *Manager) withSource(ctx context.Context, k keyspace, isWrite bool, call
 			continue
 		}
 		var c *connection
-		if c, err = m.forwarderFor(k).connection(ctx, m, k, r); err != nil {
+		if c, err = m.forwarderFor(k).connection(retries, m, k, r); err != nil {
 			continue
 		}
 		switch err = call(ctx, c); {
@@ -121,7 +125,7 @@ func (m *Manager) withSource(ctx context.Context, k keyspace, isWrite bool, call
 			err = errors.New("the source is fenced, or has a CORRUPT alarm")
 		case isAuthError(err) || errors.Is(err, rpctypes.ErrGRPCNoLeader):
 			c.abandon()
-		case ctx.Err() == nil && (status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded):
+		case ctx.Err() == nil && slices.Contains(connectionErrorCodes, status.Code(err)):
 			if c.abandon(); isWrite {
 				return status.Errorf(codes.Unavailable, "the replica's source did not confirm the request, which may still take effect: %s", status.Convert(err).Message())
 			}
@@ -182,6 +186,7 @@ func (f *forwarder) closeLocked(delay time.Duration) {
 }
 
 // connection returns a usable connection, and connects if there is none. Concurrent callers share one attempt.
+// If ctx ends during an attempt, it returns the error of the previous one.
 func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *state.Replication) (*connection, error) {
 	config, err := m.sourceConfig(r)
 	if err != nil {
@@ -202,12 +207,12 @@ func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *s
 			f.connecting = make(chan struct{})
 			go f.connect(m, k, r, config)
 		}
-		connecting := f.connecting
+		connecting, previous := f.connecting, f.err
 		f.mu.Unlock()
 		select {
 		case <-connecting:
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return nil, cmp.Or(previous, fmt.Errorf("connect to the source: %w", ctx.Err()))
 		}
 	}
 }
