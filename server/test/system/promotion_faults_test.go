@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -40,9 +41,8 @@ type stepProxy struct {
 	// corruptEvents changes the value "original" in watch responses.
 	corruptEvents atomic.Bool
 	failSnapshots atomic.Bool
-	mu            sync.Mutex
-	holdAt        string
-	held, release chan struct{}
+	// gate is called at each step, unless it is nil.
+	gate atomic.Pointer[func(step string)]
 }
 
 func startStepProxy(t *testing.T, source []*member.Member) *stepProxy {
@@ -122,25 +122,22 @@ func (p *stepProxy) relay(in grpc.ServerStream, conn *grpc.ClientConn) error {
 }
 
 func (p *stepProxy) reach(step string) {
-	p.mu.Lock()
-	hold, held, release := p.holdAt == step, p.held, p.release
-	if hold {
-		p.holdAt = ""
-	}
-	p.mu.Unlock()
-	if hold {
-		close(held)
-		<-release
+	if gate := p.gate.Load(); gate != nil {
+		(*gate)(step)
 	}
 }
 
-// hold makes the proxy hold the next RPC at a step. await blocks until then, and returns the function that lets
-// the RPC continue.
+// hold makes the proxy hold all RPCs at a step, including those of a later attempt. await blocks until the first
+// one arrives, and returns the function that lets them continue.
 func (p *stepProxy) hold(t *testing.T, step string) (await func() (release func())) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	held, released := make(chan struct{}), make(chan struct{})
-	p.holdAt, p.held, p.release = step, held, released
+	markHeld := sync.OnceFunc(func() { close(held) })
+	p.gate.Store(new(func(reached string) {
+		if reached == step {
+			markHeld()
+			<-released
+		}
+	}))
 	release := sync.OnceFunc(func() { close(released) })
 	t.Cleanup(release)
 	return func() func() {
@@ -248,9 +245,12 @@ func TestPromotionIsRefusedOrAborted(t *testing.T) {
 	mustRefuse(t, m, "not at revision 1000", "start", proxy.sourceFlag(), "--discard-data-at-revision=1000")
 	// The advice in that error works, although the replica has advanced since.
 	mustReplica(t, m, "Following", "start", proxy.sourceFlag(), "--discard-data-at-revision=1")
-	if n := strings.Count(m.Output.String(), "loaded a snapshot"); n != 2 {
-		t.Errorf("the replica has loaded %d snapshots, want 2", n)
-	}
+	member.Eventually(t, time.Minute, func() error {
+		if n := strings.Count(m.Output.String(), "loaded a snapshot"); n != 2 {
+			return fmt.Errorf("the replica has loaded %d snapshots, want 2", n)
+		}
+		return nil
+	})
 
 	replicas := metastorepb.NewReplicasClient(replica.ActiveConnection())
 	for _, step := range []string{stepSnapshot, stepBeforeFence, stepAfterFence, stepLastCheck} {
