@@ -7,7 +7,8 @@ package v1alpha1
 const (
 	// ReasonReplicaFollowing means that the replica applies the changes of its source and forwards writes.
 	ReasonReplicaFollowing = "Following"
-	// ReasonReplicaLoading means that the replica is copying a snapshot of its source, and serves no clients.
+	// ReasonReplicaLoading means that the replica is copying a snapshot of its source. A keyspace serves no clients
+	// until its copy is complete.
 	ReasonReplicaLoading = "LoadingSnapshot"
 	// ReasonReplicaFailing means that the replica cannot follow its source, and keeps retrying. If the source
 	// is lost, set spec.replicaOf.promote to Force.

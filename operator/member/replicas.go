@@ -53,8 +53,10 @@ type Replica struct {
 	HasSource bool
 	// AllKeyspaces is set for the default keyspace of a standby, and BelongsToStandby for its other keyspaces.
 	AllKeyspaces, BelongsToStandby bool
-	Tag                            string
-	Lag                            time.Duration
+	// IsStandbyLoading is set while a keyspace of a standby has never caught up, and is not failing.
+	IsStandbyLoading bool
+	Tag              string
+	Lag              time.Duration
 	// Error is the reason why replication is failing, and PromotionError why the last promotion was refused.
 	Error, PromotionError string
 	PromotionRequested    bool
@@ -115,7 +117,7 @@ func callReplicas[R any](ctx context.Context, e *EtcdClient, endpoints []string,
 	out := Replica{
 		Phase: v1alpha1.ReplicaPhase(r.GetPhase().Name()), Revision: r.GetRevision(), HasSource: r.GetSource() != nil, Tag: r.GetSource().GetTag(),
 		Lag: time.Duration(r.GetLagMillis()) * time.Millisecond, Error: r.GetError(), PromotionError: r.GetPromotionError(),
-		PromotionRequested: r.GetPromotionRequested(), Fenced: r.GetFenced(), Details: r.Details(),
+		PromotionRequested: r.GetPromotionRequested(), Fenced: r.GetFenced(), Details: r.Details(), IsStandbyLoading: resp.IsStandbyLoading(),
 		AllKeyspaces: r.GetAllKeyspaces(), BelongsToStandby: r.GetSource() != nil && len(r.GetSource().GetEndpoints()) == 0,
 	}
 	for _, k := range resp.GetKeyspaces() {

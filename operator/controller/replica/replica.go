@@ -57,9 +57,15 @@ func (s *Store) Observe(ctx context.Context, members member.ReplicaAdmin, endpoi
 }
 
 func (s *Store) record(r member.Replica, err error) {
-	if s.err = err; err == nil {
-		s.observed = &r
+	if s.err = err; err != nil {
+		return
 	}
+	// A new standby is loading until all of its keyspaces are. One that the source creates later affects only the lag.
+	wasFollowing := s.LastStatus != nil && s.LastStatus.Phase == v1alpha1.ReplicaFollowing
+	if r.Phase == v1alpha1.ReplicaFollowing && r.IsStandbyLoading && !wasFollowing {
+		r.Phase, r.Details = v1alpha1.ReplicaLoading, "copying the source's keyspaces"
+	}
+	s.observed = &r
 }
 
 // Apply sends the members at most one request to make them match the spec. secrets must not be a cache.

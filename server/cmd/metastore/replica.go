@@ -165,7 +165,8 @@ var authErrors = []error{rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCPermissionDe
 // it has changed any data, awaitStart aborts it.
 func (r replicaClient) awaitStart(ctx context.Context) error {
 	s, err := r.await(ctx, func(s *metastorepb.ReplicaStatusResponse) bool {
-		return !slices.ContainsFunc(withKeyspaces(s), isStillStarting)
+		k := s.Replica
+		return k.Phase != metastorepb.ReplicaPhase_REPLICA_LOADING && (k.Phase != metastorepb.ReplicaPhase_REPLICA_STARTING || k.Error != "") && !s.IsStandbyLoading()
 	})
 	switch s.GetReplica().GetPhase() {
 	case metastorepb.ReplicaPhase_REPLICA_STARTING:
@@ -177,19 +178,6 @@ func (r replicaClient) awaitStart(ctx context.Context) error {
 		return cmp.Or(err, errors.New("the start was aborted"))
 	}
 	return r.print(s, err)
-}
-
-// isStillStarting reports whether a start has neither finished nor failed.
-func isStillStarting(k *metastorepb.Replica) bool {
-	switch k.Phase {
-	case metastorepb.ReplicaPhase_REPLICA_STARTING:
-		return k.Error == ""
-	case metastorepb.ReplicaPhase_REPLICA_LOADING:
-		return true
-	default:
-		// Before its first sync, a standby may not have listed the source's keyspaces.
-		return k.AllKeyspaces && k.SyncedAtMillis == 0 && k.Error == ""
-	}
 }
 
 // await polls the replica's status until done returns true, and prints each new problem on the way.

@@ -2,6 +2,7 @@ package metastorepb
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -10,6 +11,12 @@ import (
 func (p ReplicaPhase) Name() string {
 	name := strings.TrimPrefix(p.String(), "REPLICA_")
 	return name[:1] + strings.ToLower(name[1:])
+}
+
+// IsStandbyLoading reports whether a standby has a keyspace that has never caught up, and is not failing.
+func (s *ReplicaStatusResponse) IsStandbyLoading() bool {
+	isLoading := func(r *Replica) bool { return r.Source != nil && r.SyncedAtMillis == 0 && r.Error == "" }
+	return s.GetReplica().GetAllKeyspaces() && s.Replica.Error == "" && (isLoading(s.Replica) || slices.ContainsFunc(s.Keyspaces, isLoading))
 }
 
 // Details describes the state of a replica, or its problem, in one line.

@@ -174,7 +174,9 @@ func (s *session) run(ctx context.Context) error {
 		g.Go(func() error {
 			// Clients take a standby's first sync time to mean that its status lists all of its keyspaces.
 			if claimed.Source.AllKeyspaces && claimed.SyncedAtUnixMillis == 0 {
-				s.recordError(ctx, s.followKeyspaces(ctx))
+				if err := s.followKeyspaces(ctx); err != nil {
+					s.recordError(ctx, err)
+				}
 			}
 			g.Go(func() error { return s.trackLag(ctx) })
 			return s.pollAndPromote(ctx)
