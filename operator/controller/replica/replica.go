@@ -60,7 +60,8 @@ func (s *Store) record(r member.Replica, err error) {
 	if s.err = err; err != nil {
 		return
 	}
-	// A new standby is loading until all of its keyspaces are. One that the source creates later affects only the lag.
+	// Report a new standby as loading until all of its keyspaces have caught up. A keyspace that the source creates
+	// later must not make the standby unready.
 	wasFollowing := s.LastStatus != nil && s.LastStatus.Phase == v1alpha1.ReplicaFollowing
 	if r.Phase == v1alpha1.ReplicaFollowing && r.IsStandbyLoading && !wasFollowing {
 		r.Phase, r.Details = v1alpha1.ReplicaLoading, "copying the source's keyspaces"

@@ -14,6 +14,7 @@ func (p ReplicaPhase) Name() string {
 }
 
 // IsStandbyLoading reports whether a standby has a keyspace that has never caught up, and is not failing.
+// It is false while the default keyspace is failing, so that callers report that error instead of waiting.
 func (s *ReplicaStatusResponse) IsStandbyLoading() bool {
 	isLoading := func(r *Replica) bool { return r.Source != nil && r.SyncedAtMillis == 0 && r.Error == "" }
 	return s.GetReplica().GetAllKeyspaces() && s.Replica.Error == "" && (isLoading(s.Replica) || slices.ContainsFunc(s.Keyspaces, isLoading))
