@@ -119,8 +119,7 @@ type Config struct {
 	Runtime           Runtime  // defaults to the system clock and real goroutines
 	// EventSink, if set, receives the events instead of WatchHub. The simulator sets it.
 	EventSink WatchEventSink
-	// CompactionBatchRows is the number of rows that a compaction removes in one step, before further entries
-	// are applied. 0 selects the default.
+	// CompactionBatchRows is the number of rows that a compaction removes in one step. 0 selects the default.
 	CompactionBatchRows int
 	// MinKeysForIndexCheckpoint is the minimum number of keys at which a running member saves its key index
 	// to disk to speed up a restart. 0 selects the default.

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// defaultCompactionBatchRows is the default number of rows that a compaction removes in one step, before
-	// further entries are applied.
+	// defaultCompactionBatchRows is the default number of rows that a compaction removes in one step. Under
+	// write load, several steps run before further entries are applied.
 	defaultCompactionBatchRows = 512
 	// compactionStepPause is the pause between compaction steps, which keeps them from monopolizing the apply
 	// goroutine.

@@ -48,10 +48,6 @@ const (
 	// immediately, even if the batch exceeds maxTombstones, because every unfinished background delete slows
 	// down reads slightly.
 	smallDeleteLimitDivisor = 16
-	// To keep up with clients that put and delete continuously, LargeDeleteStep writes more tombstones under
-	// write load. It adds extraTombstonesPerWrittenRow tombstones for each row written since its previous
-	// call, up to maxExtraTombstonesPerStep.
-	extraTombstonesPerWrittenRow, maxExtraTombstonesPerStep = 2, 16 << 10
 )
 
 // SetMaxTombstones limits the batch to about maxKeys tombstones. Further deletes become large deletes, whose
@@ -83,15 +79,13 @@ func (w *Writer) LargeDeletes() []LargeDelete { return w.largeDeletes }
 // HasPendingDeletes reports whether LargeDeleteStep has tombstones left to write.
 func (s *Store) HasPendingDeletes() bool { return s.pendingLargeDeleteCount.Load() > 0 }
 
-// LargeDeleteStep writes about the given number of tombstones for large deletes, and more under write load. It
-// applies its own engine batches, so it must not be called between Store.BeginBatch and Publish.
+// LargeDeleteStep writes about the given number of tombstones for large deletes. It applies its own
+// engine batches, so it must not be called between Store.BeginBatch and Publish.
 func (s *Store) LargeDeleteStep(rows int) error {
 	if s.writer.batchOpen {
 		return errBatchOpen
 	}
-	rows = max(rows, 1) + min(extraTombstonesPerWrittenRow*s.rowsSinceDeleteStep, maxExtraTombstonesPerStep)
-	s.rowsSinceDeleteStep = 0
-	for ; rows > 0 && s.HasPendingDeletes(); rows -= maxTombstonesPerLock {
+	for rows = max(rows, 1); rows > 0 && s.HasPendingDeletes(); rows -= maxTombstonesPerLock {
 		if err := s.writeTombstones(min(rows, maxTombstonesPerLock)); err != nil {
 			return err
 		}

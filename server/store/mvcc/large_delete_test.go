@@ -392,27 +392,6 @@ func TestLargeDeleteStagesOneRow(t *testing.T) {
 	})
 }
 
-// Hashes, snapshots and compactions wait until no large delete is unfinished, so LargeDeleteStep must catch
-// up even under write load.
-func TestStepsKeepUpWithDeletes(t *testing.T) {
-	const keys = 1000
-	s := openStore(t, openEngine(t, t.TempDir()))
-	for round := range 3 {
-		command(t, s, func(w *Writer) {
-			for i := range keys {
-				w.Put(fmt.Appendf(nil, "k%d/%d", round, i), nil, 0)
-			}
-		})
-		if err := s.LargeDeleteStep(1); err != nil || s.HasPendingDeletes() {
-			t.Fatalf("after %d more puts and a step, the last delete is not finished: %v", keys, err)
-		}
-		command(t, s, func(w *Writer) {
-			w.SetMaxTombstones(1)
-			w.DeleteRange([]byte("k"), []byte("l"))
-		})
-	}
-}
-
 func FuzzDeletionNote(f *testing.F) {
 	d := LargeDelete{FromKey: []byte("a"), ToKey: []byte("b"), FirstTombstoneRev: keyindex.Revision{Main: 9, Sub: 2}, KeyCount: 5000}
 	f.Add(deleteIntentKey(0, d.FirstTombstoneRev)[keyspacePrefixLen+len(deleteIntentKeyPrefix):], appendDeleteIntent(nil, d))

@@ -74,10 +74,6 @@ type Store struct {
 
 	// Only the apply goroutine may access this field and the ones below.
 	writer Writer
-	// rowsSinceDeleteStep counts the rows that clients have written since the last LargeDeleteStep call,
-	// while a delete was running in the background. The higher the count, the more tombstones the next call
-	// writes.
-	rowsSinceDeleteStep int
 	// onLeaseDetach is the optional callback set by OnLeaseDetach.
 	onLeaseDetach func(lease int64, key []byte)
 	// activeCompaction is the compaction whose rows are being removed, or nil.

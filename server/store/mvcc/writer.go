@@ -365,9 +365,6 @@ func (w *Writer) Publish() {
 	s := w.store
 	s.rowBytes.Add(w.stagedBytes)
 	s.writtenRowCount.Add(int64(len(w.stagedRows)))
-	if s.HasPendingDeletes() {
-		s.rowsSinceDeleteStep += len(w.stagedRows)
-	}
 	s.mu.Lock()
 	s.index.Publish()
 	s.publishedRev.Store(w.rev)

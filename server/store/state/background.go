@@ -15,7 +15,7 @@ type BackgroundScan = mvcc.BackgroundScan
 
 // BackgroundStep does a bounded amount of background work, and reports whether more is left. The work is to
 // write about maxRows tombstones of a large delete, or to remove about maxRows rows for a compaction or a
-// deleted keyspace.
+// deleted keyspace. A keyspace under write load gets more; see backgroundRowsPerWrittenRow.
 //
 // BackgroundStep must run on the apply goroutine. It passes long scans to offload, which runs them on another
 // goroutine. If offload is nil, BackgroundStep runs them itself.
@@ -23,7 +23,7 @@ func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (mo
 	if m.fatalErr != nil {
 		return false, m.fatalErr
 	}
-	done, err := m.backgroundStep(maxRows, offload)
+	done, err := m.runBackgroundTurn(maxRows, offload)
 	if err != nil {
 		return false, err
 	}
@@ -40,6 +40,24 @@ func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (mo
 	return !done || len(m.keyspaceIDsToPurge) > 0, nil
 }
 
+// backgroundRowsPerWrittenRow is how many rows of background work a keyspace does for each row that its clients
+// write. With a fixed amount per turn, a saturated member, which applies many writes between two turns, would
+// never finish a compaction or a large delete before the next one is due.
+const backgroundRowsPerWrittenRow = 2
+
+// runBackgroundTurn runs one backgroundStep, and as many more as it takes to outpace the writes since the
+// keyspace's previous turn. A turn in which the work has to wait is lost, so that a long wait is not followed by a
+// long pause of the apply goroutine.
+func (k *Keyspace) runBackgroundTurn(maxRows int, offload func(*BackgroundScan)) (done bool, err error) {
+	written := max(k.KV().RowsWritten()-k.rowsWrittenAtLastTurn, 0)
+	steps := 1 + backgroundRowsPerWrittenRow*written/int64(max(maxRows, 1))
+	for ; steps > 0 && !done && err == nil; steps-- {
+		done, err = k.backgroundStep(maxRows, offload)
+	}
+	k.rowsWrittenAtLastTurn = k.KV().RowsWritten()
+	return done, err
+}
+
 // backgroundStep writes some tombstones of an unfinished large delete or, if there is none, removes some
 // compacted rows. done reports whether the keyspace has no such work left.
 func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (done bool, err error) {
@@ -47,7 +65,7 @@ func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (d
 		err := k.KV().LargeDeleteStep(maxRows)
 		return k.KV().BackgroundWorkDone(), err
 	}
-	if k.isCompactionDelayed() {
+	if !k.canRunBackgroundStep() || k.isCompactionDelayed() {
 		return false, nil
 	}
 	sweptTo := k.KV().OldestRetainedRev()
@@ -60,8 +78,8 @@ func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (d
 	return done, nil
 }
 
-// canRunBackgroundStep reports whether backgroundStep may be called. While PauseCompaction is in effect, it
-// may be called only to write the tombstones of a large delete.
+// canRunBackgroundStep reports whether backgroundStep can do any work. While PauseCompaction is in effect, it
+// only writes the tombstones of a large delete.
 func (k *Keyspace) canRunBackgroundStep() bool {
 	return k.compactionPauseCount.Load() == 0 || k.KV().HasPendingDeletes()
 }
@@ -82,7 +100,7 @@ func (m *Machine) runNextKeyspaceBackgroundStep(maxRows int, offload func(*Backg
 			continue
 		}
 		before := k.KV().CompactionStats()
-		done, err := k.backgroundStep(maxRows, offload)
+		done, err := k.runBackgroundTurn(maxRows, offload)
 		if err != nil {
 			return fmt.Errorf("keyspace %q: %w", k.Info().Name, err)
 		}
@@ -101,7 +119,7 @@ func (m *Machine) runNextKeyspaceBackgroundStep(maxRows int, offload func(*Backg
 // queueBackgroundWork adds a keyspace to backgroundWorkQueue, unless it is already there.
 func (m *Machine) queueBackgroundWork(k *Keyspace) {
 	if !k.inBackgroundQueue {
-		k.inBackgroundQueue = true
+		k.inBackgroundQueue, k.rowsWrittenAtLastTurn = true, k.KV().RowsWritten()
 		m.backgroundWorkQueue = append(m.backgroundWorkQueue, k)
 	}
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -118,6 +119,56 @@ func TestPurgeIsIncremental(t *testing.T) {
 				}
 				if r, err := m.KeyspaceByName("one").Range(&pb.RangeRequest{Key: []byte("a")}); err != nil || r.Count != 1 {
 					t.Errorf("the new keyspace has %v, %v", r, err)
+				}
+			})
+		}
+	}
+}
+
+// On a saturated member, many writes are applied between two calls of BackgroundStep.
+func TestBackgroundWorkOutpacesWrites(t *testing.T) {
+	const oldRows, rowsPerCycle, stepRows = 6000, 1000, 50
+	starts := map[string]func(m *testMachine, k *Keyspace) CommandResult{
+		"compaction": func(m *testMachine, k *Keyspace) CommandResult {
+			return m.runIn(k.ID(), KindCompact, &pb.CompactionRequest{Revision: k.KV().Rev()})
+		},
+		"large delete": func(m *testMachine, k *Keyspace) CommandResult {
+			return m.runIn(k.ID(), KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("old"), RangeEnd: []byte("ole")})
+		},
+	}
+	for work, start := range starts {
+		for _, name := range []string{"default", "tenant"} {
+			t.Run(work+"/"+name, func(t *testing.T) {
+				m := openMachineOf(t, testEngines()["memory"], t.TempDir(), Options{MaxTombstonesPerBatch: stepRows})
+				m.bootstrap()
+				m.runAll(NewRaiseFeatureLevelCommand(FeatureLevelLargeDeletes, []uint64{10, 20, 30}))
+				k := m.Keyspace
+				if name != "default" {
+					m.must(NewCreateKeyspaceCommand(name, KeyspaceSettings{}, false))
+					k = m.KeyspaceByName(name)
+				}
+				write := func(prefix string, keys int) {
+					cmds := make([]Command, keys)
+					for i := range cmds {
+						cmds[i] = command(t, KindPut, put(fmt.Sprint(prefix, i), strings.Repeat("v", 400)))
+						cmds[i].Keyspace = k.ID()
+					}
+					m.runAll(cmds...)
+				}
+				write("old", oldRows)
+				write("old", oldRows)
+				m.settle()
+				if r := start(m, k); r.Err != nil || k.KV().BackgroundWorkDone() {
+					t.Fatalf("no background work has started: %v", r.Err)
+				}
+				for written := 0; !k.KV().BackgroundWorkDone(); written += rowsPerCycle {
+					if written >= oldRows {
+						t.Fatalf("the work on %d rows is unfinished after %d writes", oldRows, written)
+					}
+					write("new", rowsPerCycle)
+					if _, err := m.BackgroundStep(stepRows, nil); err != nil {
+						t.Fatal(err)
+					}
 				}
 			})
 		}

@@ -55,6 +55,9 @@ type Keyspace struct {
 	// inBackgroundQueue is set while the keyspace is in Machine.backgroundWorkQueue. Only the apply goroutine
 	// may access it.
 	inBackgroundQueue bool
+	// rowsWrittenAtLastTurn is KV().RowsWritten() at the keyspace's previous turn for background work. Only the
+	// apply goroutine may access it.
+	rowsWrittenAtLastTurn int64
 	// softDeleteIndex is the Raft index at which the keyspace was soft-deleted, or 0 if that has not happened
 	// since startup. Until the deletion is visible to readers, only the apply goroutine may access it.
 	softDeleteIndex uint64
