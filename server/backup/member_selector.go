@@ -362,7 +362,14 @@ var errCompactedDuringSnapshot = errors.New("the member compacted its history du
 func (s *sourceMember) fetchHashAndKeyCount(ctx context.Context, rev, compactRev int64) (hash uint32, keys int64, err error) {
 	// Call HashKV on the existing connection. clientv3's own HashKV method would open a new one, possibly to
 	// a member that lacks the revision.
-	h, err := clientv3.RetryMaintenanceClient(s.client, s.client.ActiveConnection()).HashKV(ctx, &pb.HashKVRequest{Revision: rev})
+	maintenance := clientv3.RetryMaintenanceClient(s.client, s.client.ActiveConnection())
+	h, err := maintenance.HashKV(ctx, &pb.HashKVRequest{Revision: rev})
+	if err == nil && rev == compactRev && h.CompactRevision < compactRev {
+		// This is the hash from before the compaction. Only a request for the latest revision is never cached.
+		if h, err = maintenance.HashKV(ctx, &pb.HashKVRequest{}); err == nil && h.Header.GetRevision() != rev {
+			err = errCompactedDuringSnapshot
+		}
+	}
 	if err == nil && max(h.CompactRevision, 0) != compactRev {
 		err = errCompactedDuringSnapshot
 	}

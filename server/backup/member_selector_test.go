@@ -117,6 +117,26 @@ func TestBackupHasWhatWasAcknowledged(t *testing.T) {
 	}
 }
 
+// HashKV at the compact revision returns the hash from before the compaction, which a restore cannot reproduce.
+func TestBackupOfFullyCompactedStoreHasHash(t *testing.T) {
+	t.Parallel()
+	endpoint, client := startMember(t, 30)
+	last, err := client.Put(t.Context(), "k0", "overwritten")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := client.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
+		t.Fatal(err)
+	}
+	want, err := pb.NewMaintenanceClient(client.ActiveConnection()).HashKV(t.Context(), &pb.HashKVRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if m := take(t, endpoint, "b", t.TempDir(), nil); m.KVHash != want.Hash {
+		t.Errorf("the backup has hash %x, want %x", m.KVHash, want.Hash)
+	}
+}
+
 // One endpoint can route to several members. If the connection to the member that caught up is lost, a new
 // connection may reach a lagging member, whose snapshot must be rejected.
 func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {

@@ -63,7 +63,6 @@ func testPutsWhileReadsHang(t *testing.T, remove func(d *Driver) state.Command) 
 	reads := &stallingReadsOpener{Opener: memory.Opener{FS: fs}, goOn: make(chan struct{})}
 	goOn := sync.OnceFunc(func() { close(reads.goOn) })
 	d := newDriverWithEngine(t, reads, fs, 1, 1)
-	d.Machine().KV().EnableCompactionHashes() // other compactions read nothing
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
 	defer goOn()

@@ -20,8 +20,8 @@
 // each other. The same commands produce the same rows on every member.
 //
 // Compaction removes rows incrementally, without reading any, and no result depends on its progress. The
-// exception is EnableCompactionHashes: HashKV at the compact revision then returns the pre-compaction hash
-// once the compaction has hashed all rows. Large deletes write their tombstones incrementally too; see
+// exception is a compaction that first hashes the store: HashKV at the compact revision returns that hash once
+// it is complete; see hash_cache.go. Large deletes write their tombstones incrementally too; see
 // large_delete.go.
 //
 // # Concurrency

@@ -3,7 +3,6 @@ package mvcc
 import (
 	"fmt"
 	"hash/crc32"
-	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -16,26 +15,16 @@ var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 // etcdKeyBucketName is the name of etcd's key bucket, which etcd hashes first.
 const etcdKeyBucketName = "key"
 
-// maxCompactionHashes is the number of compaction hashes to keep, as in etcd.
-const maxCompactionHashes = 10
-
 // rowsPerHashStep is the number of rows hashed per step, which takes about half a millisecond.
 const rowsPerHashStep = 1024
-
-// compactionHash is the hash of the rows up to rev, computed before the compaction to rev removed any rows.
-// prevCompactRev is the compact revision before that compaction.
-type compactionHash struct {
-	rev, prevCompactRev int64
-	hash                uint32
-}
 
 // HashKV returns the CRC-32C of the rows up to rev (0 for the latest) as etcd computes it
 // (server/storage/mvcc/hash.go in v3.7), with the compact revision that it is based on and the current
 // revision. The hash covers the key and value of each row in order, except rows that compactions have made
 // unreadable, whether or not they have been removed yet.
 //
-// After EnableCompactionHashes, it returns the hash from before the compaction for the revisions of the latest
-// compactions, as etcd does. Members can thus compare hashes whether or not they have compacted yet.
+// For the revision of a recent compaction, it returns the hash from before that compaction if the store has it;
+// see hashCache. Members can thus compare hashes whether or not they have compacted yet.
 //
 // It returns ErrDeletePending while a large delete at or before rev has unwritten tombstones.
 func (s *Store) HashKV(rev int64) (hash uint32, compactRev, currentRev int64, err error) {
@@ -48,10 +37,9 @@ func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compa
 	s.mu.RLock()
 	h := kvHasher{store: s, compactRev: s.compactRev.Load()}
 	currentRev = s.publishedRev.Load()
-	if i := slices.IndexFunc(s.compactionHashes, func(c compactionHash) bool { return c.rev == rev }); i >= 0 {
-		c := s.compactionHashes[i]
+	if cached, ok := s.hashes.beforeCompaction.find(rev); ok {
 		s.mu.RUnlock()
-		return c.hash, c.prevCompactRev, currentRev, nil
+		return cached.CRC32, cached.CompactRev, currentRev, nil
 	}
 	switch {
 	case rev > 0 && rev < h.compactRev:
@@ -84,43 +72,10 @@ func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compa
 			return 0, h.compactRev, currentRev, err
 		}
 	}
-	return h.crc, h.compactRev, currentRev, nil
-}
-
-// KVHash is the hash of the rows up to Rev, computed when the compact revision was CompactRev.
-type KVHash struct {
-	Rev, CompactRev int64
-	CRC32           uint32
-}
-
-// EnableCompactionHashes makes every compaction hash all rows before it removes any. etcd always does, but a
-// compaction then costs as much as reading the whole store. It must be called before CompactStep.
-func (s *Store) EnableCompactionHashes() { s.hashesCompactions = true }
-
-// CompactionHashes returns the hashes of the latest compactions since startup, newest first.
-func (s *Store) CompactionHashes() []KVHash {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	hashes := make([]KVHash, len(s.compactionHashes))
-	for i, c := range s.compactionHashes {
-		hashes[len(hashes)-1-i] = KVHash{Rev: c.rev, CompactRev: c.prevCompactRev, CRC32: c.hash}
-	}
-	return hashes
-}
-
-// recordCompactionHash records the hash computed for a compaction, and evicts the oldest hash if necessary.
-// It ignores a compaction to revision 0, because HashKV(0) must hash the latest revision. etcd differs here:
-// after such a compaction, its HashKV(0) returns the hash of an empty store.
-func (s *Store) recordCompactionHash(c compactionHash) {
-	if c.rev == 0 {
-		return
-	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.compactionHashes) == maxCompactionHashes {
-		s.compactionHashes = slices.Delete(s.compactionHashes, 0, 1)
-	}
-	s.compactionHashes = append(s.compactionHashes, c)
+	s.hashes.recordResult(h.result(), s.CompactRev())
+	s.mu.Unlock()
+	return h.crc, h.compactRev, currentRev, nil
 }
 
 // kvHasher computes one HashKV result in several steps. No compaction removes rows between the steps: the
@@ -149,6 +104,11 @@ func (h *kvHasher) startAtRevision(rev int64) {
 	if rev < 0 {
 		h.endKey = h.nextKey
 	}
+}
+
+// result returns the hash, once hashRows has reported that it is complete.
+func (h *kvHasher) result() KVHash {
+	return KVHash{Rev: h.hashRev, CompactRev: h.compactRev, CRC32: h.crc}
 }
 
 // hashRows hashes up to maxRows rows and reports whether the hash is complete.

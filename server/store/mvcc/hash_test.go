@@ -3,13 +3,20 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 )
 
 // The hash of a revision stays the same after a compaction to it, as long as that
 // compaction is remembered.
 func TestHashOutlivesItsCompaction(t *testing.T) {
-	s := openHashingStore(t, openEngine(t, t.TempDir()))
+	t.Run("small store", func(t *testing.T) { testHashOutlivesItsCompaction(t, 0) })
+	t.Run("large store", func(t *testing.T) { testHashOutlivesItsCompaction(t, maxAlwaysHashedBytes) })
+}
+
+func testHashOutlivesItsCompaction(t *testing.T, sizeBytes int) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	put(t, s, "ballast", strings.Repeat("x", sizeBytes))
 	type answer struct {
 		hash      uint32
 		compacted int64
@@ -20,7 +27,7 @@ func TestHashOutlivesItsCompaction(t *testing.T) {
 	}
 	before := map[int64]answer{}
 	var revs []int64
-	for i := range maxCompactionHashes + 2 {
+	for i := range maxCachedHashes + 2 {
 		put(t, s, "a", fmt.Sprint(i))
 		put(t, s, fmt.Sprint("b", i), "x")
 		rev := del(t, s, "a", "")
@@ -30,17 +37,36 @@ func TestHashOutlivesItsCompaction(t *testing.T) {
 		}
 		before[rev], revs = a, append(revs, rev)
 		compact(t, s, rev)
+		if got, err := ask(rev); err != nil || got != a {
+			t.Errorf("hash at %d is %+v while the compaction is pending, and was %+v: %v", rev, got, a, err)
+		}
 		sweepAll(t, s, 1+i)
 	}
 	for i, rev := range revs {
 		got, err := ask(rev)
-		if i < len(revs)-maxCompactionHashes {
+		if i < len(revs)-maxCachedHashes {
 			if !errors.Is(err, ErrCompacted) {
 				t.Errorf("a compaction too far back: %+v, %v", got, err)
 			}
 		} else if err != nil || got != before[rev] {
 			t.Errorf("hash at %d is %+v, before the compaction %+v, %v", rev, got, before[rev], err)
 		}
+	}
+}
+
+// Members of a small cluster agree on the hash at the compact revision, even if only one was asked before.
+func TestCompactionHashesSmallStore(t *testing.T) {
+	before, after := busyStore(t, 1, 300), busyStore(t, 1, 300)
+	rev := put(t, before, "last", "v")
+	want, wantCompactRev, _, err := before.HashKV(rev)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sweepAll(t, after, 10)
+	compact(t, after, put(t, after, "last", "v"))
+	sweepAll(t, after, 10)
+	if got, compactRev, _, err := after.HashKV(rev); got != want || compactRev != wantCompactRev || err != nil {
+		t.Errorf("got %x at compact revision %d, want %x at %d: %v", got, compactRev, want, wantCompactRev, err)
 	}
 }
 
@@ -61,14 +87,14 @@ func TestHashOfResumedSweepIsNotRemembered(t *testing.T) {
 	}
 	s = openHashingStore(t, e)
 	sweepAll(t, s, 3)
-	if len(s.compactionHashes) != 0 {
-		t.Fatalf("remembered %+v", s.compactionHashes)
+	if len(s.CompactionHashes()) != 0 {
+		t.Fatalf("remembered %+v", s.CompactionHashes())
 	}
 	put(t, s, "a", "new")
 	compact(t, s, s.Rev())
 	sweepAll(t, s, 3)
-	if len(s.compactionHashes) != 1 || s.compactionHashes[0].prevCompactRev != rev {
-		t.Fatalf("the next compaction remembered %+v", s.compactionHashes)
+	if len(s.CompactionHashes()) != 1 || s.CompactionHashes()[0].CompactRev != rev {
+		t.Fatalf("the next compaction remembered %+v", s.CompactionHashes())
 	}
 }
 

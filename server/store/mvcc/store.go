@@ -56,9 +56,8 @@ type Store struct {
 
 	// hashesCompactions is set by EnableCompactionHashes.
 	hashesCompactions bool
-	// compactionHashes holds the hashes of the latest compactions, oldest first. A physicalCompaction appends to it under
-	// mu.
-	compactionHashes []compactionHash
+	// hashes is guarded by mu.
+	hashes hashCache
 
 	// readerCountByEpoch lets a compaction wait for the reads that started before it. It counts the reads in
 	// progress by the epoch, 0 or 1, in which they started.

@@ -53,8 +53,8 @@ var errBatchOpen = errors.New("mvcc: CompactStep or LargeDeleteStep called while
 // and Publish.
 //
 // Nothing is removed until all large deletes have finished, all reads that started before the compaction have
-// returned and, after EnableCompactionHashes, all rows have been hashed. offload can run the hashing on
-// another goroutine; see NewBackgroundScan.
+// returned and, if the compaction hashes the store (see hashCache), all rows have been hashed. offload can run
+// the hashing on another goroutine; see NewBackgroundScan.
 //
 // A key's oldest revisions are removed first and its tombstone last, so an interrupted sweep cannot resurrect
 // a deleted key.
@@ -110,7 +110,8 @@ func (s *Store) startPhysicalCompaction(offload func(*BackgroundScan)) {
 	s.mu.Unlock()
 	s.activeCompaction = w
 	// A compaction that resumes after a restart may have removed rows already, so its hash would be wrong.
-	if s.hashesCompactions && s.finishedCompactRev.Load() >= s.compactRevAtOpen {
+	resumed := s.finishedCompactRev.Load() < s.compactRevAtOpen
+	if !resumed && (s.hashesCompactions || s.RowBytes() <= maxAlwaysHashedBytes) {
 		w.hasher = &kvHasher{store: s, compactRev: s.finishedCompactRev.Load()}
 		w.hasher.startAtRevision(w.compactRev)
 		w.hashScan = NewBackgroundScan(w.hasher.hashRows, offload)
@@ -127,7 +128,9 @@ func (s *Store) pollCompactionHash(maxRows int) (done bool, err error) {
 	if done, err = w.hashScan.PollDone(maxRows); err != nil || !done {
 		return false, err
 	}
-	s.recordCompactionHash(compactionHash{rev: w.compactRev, prevCompactRev: w.hasher.compactRev, hash: w.hasher.crc})
+	s.mu.Lock()
+	s.hashes.beforeCompaction.add(w.hasher.result())
+	s.mu.Unlock()
 	w.hasher, w.hashScan = nil, nil
 	return true, nil
 }

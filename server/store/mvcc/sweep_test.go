@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"metastore.io/metastore/server/store/engine"
@@ -16,9 +17,9 @@ type writeOnlyEngine struct {
 func (e writeOnlyEngine) Apply(b *engine.Batch) error { return e.target.Apply(b) }
 
 // A compaction reads no rows, and still knows how many bytes it has freed.
-func TestCompactionReadsNoRows(t *testing.T) {
+func TestCompactionOfLargeStoreReadsNoRows(t *testing.T) {
 	s := busyStore(t, 1, 300)
-	compact(t, s, put(t, s, "last", "v"))
+	compact(t, s, put(t, s, "last", strings.Repeat("v", maxAlwaysHashedBytes)))
 	e, before := s.engine, s.RowBytes()
 	s.engine = writeOnlyEngine{target: e}
 	sweepAll(t, s, 10)

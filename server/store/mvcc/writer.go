@@ -368,7 +368,10 @@ func (w *Writer) Publish() {
 	s.mu.Lock()
 	s.index.Publish()
 	s.publishedRev.Store(w.rev)
-	s.compactRev.Store(w.compactRev)
+	if s.compactRev.Load() != w.compactRev {
+		s.compactRev.Store(w.compactRev)
+		s.hashes.recordCompaction(w.compactRev)
+	}
 	s.updateKeyLimitReached()
 	s.mu.Unlock()
 	w.batchOpen = false
