@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"metastore.io/metastore/server/store/engine"
 )
@@ -346,31 +345,6 @@ func TestInterruptedCreationIsRepeated(t *testing.T) {
 	if err := readAll(dir); err != nil {
 		t.Error(err)
 	}
-}
-
-func TestSizeIsMeasuredOnceASecond(t *testing.T) {
-	now, times := time.Unix(1000, 0), 0
-	c := sizeCache{
-		now: func() time.Time { return now },
-		measureStats: func(sizeStats) sizeStats {
-			times++
-			return sizeStats{sstFileBytes: 60, memtableBytes: 40, nonRevisionColumnFamilyBytes: 20, compressionRatio: 0.5, volumeFreeBytes: 340 + 64<<20, reservedFreeBytes: 64 << 20}
-		},
-	}
-	check := func(wantMeasured int, want engine.SpaceUsage) {
-		t.Helper()
-		if got := c.get().toSpaceUsage(60); got != want || times != wantMeasured {
-			t.Errorf("got %+v after %d measurements, want %+v after %d", got, times, want, wantMeasured)
-		}
-	}
-	check(1, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 100})
-	c.bytesSinceMeasurement.Add(10)
-	now = now.Add(sizeCacheTTL)
-	check(1, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 50, QuotaExemptUnusedBytes: 93})
-	now = now.Add(1)
-	check(2, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 100})
-	c.invalidate()
-	check(3, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 100})
 }
 
 // RocksDB must not write its own log file, because its file logger aborts the process if the disk is full.

@@ -399,16 +399,19 @@ void ms_cancel_compactions(rocksdb_t* db) { db->rep->DisableManualCompaction(); 
 
 uint64_t ms_free_space(rocksdb_t* db) { return FreeSpace(db->rep); }
 
-void ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf, uint64_t* rows, uint64_t* packed) {
+ms_table_size* ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf, size_t* count) {
   constexpr uint64_t kSequenceBytes = 8;  // RocksDB appends a sequence number to every key
   rocksdb::TablePropertiesCollection tables;
-  *rows = *packed = 0;
-  if (!db->rep->GetPropertiesOfAllTables(cf->rep, &tables).ok()) return;
+  *count = 0;
+  if (!db->rep->GetPropertiesOfAllTables(cf->rep, &tables).ok()) return nullptr;
+  auto* sizes = static_cast<ms_table_size*>(malloc(tables.size() * sizeof(ms_table_size)));
+  if (sizes == nullptr) return nullptr;
   for (const auto& table : tables) {
     const rocksdb::TableProperties& p = *table.second;
-    *rows += p.raw_key_size - std::min(p.raw_key_size, kSequenceBytes * p.num_entries) + p.raw_value_size;
-    *packed += p.data_size + p.index_size + p.filter_size;
+    sizes[(*count)++] = {p.raw_key_size - std::min(p.raw_key_size, kSequenceBytes * p.num_entries) + p.raw_value_size,
+                         p.data_size + p.index_size + p.filter_size};
   }
+  return sizes;
 }
 
 void ms_verify(rocksdb_t* db, char** err) {

@@ -152,15 +152,16 @@ func (h *nativeDB) volumeFreeBytes() int64 {
 	return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64))
 }
 
-// compressionRatio returns the size of a column family's SST files divided by the uncompressed size of the
-// rows in them.
-func (h *nativeDB) compressionRatio(s engine.Space) float64 {
-	var rows, packed C.uint64_t
-	C.ms_table_sizes(h.db, h.columnFamilies[s], &rows, &packed)
-	if rows == 0 {
-		return 1
+// tableSizes returns the sizes of a column family's SST files, or none if they cannot be read.
+func (h *nativeDB) tableSizes(s engine.Space) []tableSize {
+	var count C.size_t
+	array := C.ms_table_sizes(h.db, h.columnFamilies[s], &count)
+	defer C.free(unsafe.Pointer(array))
+	sizes := make([]tableSize, count)
+	for i, t := range unsafe.Slice(array, count) {
+		sizes[i] = tableSize{rawBytes: int64(t.raw), storedBytes: int64(t.stored)}
 	}
-	return float64(packed) / float64(rows)
+	return sizes
 }
 
 func (h *nativeDB) newSnapshot() nativeSnapshot       { return nativeSnapshot(C.ms_snapshot(h.db)) }

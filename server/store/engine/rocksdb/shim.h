@@ -65,9 +65,13 @@ void ms_cancel_compactions(rocksdb_t* db);
 // ms_free_space returns the free space of the volume in bytes.
 uint64_t ms_free_space(rocksdb_t* db);
 
-// ms_table_sizes sets *rows to the raw size of the keys and values in a column family's SST files, and
-// *packed to the size that they occupy there.
-void ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf, uint64_t* rows, uint64_t* packed);
+// ms_table_size holds the raw size of the keys and values in an SST file, and the size that they occupy there.
+typedef struct {
+  uint64_t raw, stored;
+} ms_table_size;
+
+// ms_table_sizes returns the sizes of a column family's *count SST files, in an array that the caller frees.
+ms_table_size* ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf, size_t* count);
 
 // ms_verify verifies the checksums of all blocks in all SST files.
 void ms_verify(rocksdb_t* db, char** err);

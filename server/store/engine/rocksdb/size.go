@@ -16,9 +16,12 @@ type sizeStats struct {
 	sstFileBytes, memtableBytes int64
 	// nonRevisionColumnFamilyBytes is the size of the data in all column families except engine.RevisionsSpace.
 	nonRevisionColumnFamilyBytes int64
-	// compressionRatio is the size of the SST files of engine.RevisionsSpace divided by the uncompressed size
-	// of their rows. It is less than 1 if the data compresses.
-	compressionRatio float64
+	// revisionMemtableBytes is the part of memtableBytes that belongs to engine.RevisionsSpace.
+	revisionMemtableBytes int64
+	// compression describes the SST files of engine.RevisionsSpace as of RocksDB's version compressionVersion of
+	// that column family. compressionAge counts the measurements that have reused it.
+	compression                        compressionEstimate
+	compressionVersion, compressionAge int64
 	// volumeFreeBytes is the free space of the volume. reservedFreeBytes is how much of that space must stay
 	// free for the Raft WAL and concurrent writes.
 	volumeFreeBytes, reservedFreeBytes int64
@@ -28,9 +31,11 @@ type sizeStats struct {
 // revisions, which the caller supplies because RocksDB counts a deleted row until a compaction removes it.
 func (m sizeStats) toSpaceUsage(rowBytes int64) engine.SpaceUsage {
 	total := m.sstFileBytes + m.memtableBytes
+	uncompressed := min(rowBytes, m.revisionMemtableBytes)
+	used := m.nonRevisionColumnFamilyBytes + uncompressed + m.compression.storedBytes(rowBytes-uncompressed)
 	return engine.SpaceUsage{
 		TotalBytes: total,
-		UsedBytes:  min(total, m.nonRevisionColumnFamilyBytes+int64(float64(rowBytes)*m.compressionRatio)),
+		UsedBytes:  min(total, used),
 		// Unused space is exempt from the quota up to a third of the available disk space, because each byte
 		// is stored up to three times: in the Raft WAL, in an SST file, and in a compaction's output.
 		// Memtables reduce the available space, because they have yet to be flushed.
@@ -65,6 +70,7 @@ func (c *sizeCache) get() sizeStats {
 	}
 	m, added := c.lastStats, c.bytesSinceMeasurement.Load()
 	m.memtableBytes += added
+	m.revisionMemtableBytes += added
 	m.volumeFreeBytes -= added // each write also consumed disk space in the Raft WAL
 	return m
 }
@@ -73,7 +79,7 @@ func (c *sizeCache) get() sizeStats {
 func (c *sizeCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.measuredAt = time.Time{}
+	c.lastStats, c.measuredAt = sizeStats{}, time.Time{}
 }
 
 // Size returns the size of the SST files and memtables, measured at most a second ago.
@@ -85,8 +91,15 @@ func (e *rocksEngine) Size(rowBytes int64) engine.SpaceUsage {
 	return e.sizeCache.get().toSpaceUsage(rowBytes)
 }
 
+// maxTablesPerMeasurement limits how many SST files' properties are read per measurement, on average. Reading those
+// of thousands of files is slow, and a few more files hardly change the result.
+const maxTablesPerMeasurement = 100
+
 func (e *rocksEngine) measureSizeStats(last sizeStats) sizeStats {
-	m := sizeStats{compressionRatio: last.compressionRatio, volumeFreeBytes: e.native.volumeFreeBytes(), reservedFreeBytes: e.compactionLimits.Load().reservedFreeBytes}
+	m := sizeStats{
+		volumeFreeBytes: e.native.volumeFreeBytes(), reservedFreeBytes: e.compactionLimits.Load().reservedFreeBytes,
+		compression: last.compression, compressionVersion: last.compressionVersion, compressionAge: last.compressionAge + 1,
+	}
 	for i, cf := range e.columnFamilies {
 		property := func(name string) int64 {
 			n, _ := e.db.GetIntPropertyCF("rocksdb."+name, cf) // 0 if the property is unavailable
@@ -97,12 +110,14 @@ func (e *rocksEngine) measureSizeStats(last sizeStats) sizeStats {
 		m.memtableBytes += memory
 		if i != 1+int(engine.RevisionsSpace) {
 			m.nonRevisionColumnFamilyBytes += property("estimate-live-data-size") + memory
+			continue
 		}
-	}
-	// Recompute the compression ratio only if the total size of the SST files has changed by more than 10%.
-	// Computing it reads the properties of every SST file, which is slow if there are thousands.
-	if change := m.sstFileBytes - last.sstFileBytes; m.compressionRatio == 0 || max(change, -change) > last.sstFileBytes/10 {
-		m.compressionRatio = e.native.compressionRatio(engine.RevisionsSpace)
+		m.revisionMemtableBytes = memory
+		version := property("current-super-version-number") // changes with the set of files
+		if version != m.compressionVersion && m.compressionAge*maxTablesPerMeasurement >= int64(len(m.compression)) {
+			m.compression = newCompressionEstimate(e.native.tableSizes(engine.RevisionsSpace))
+			m.compressionVersion, m.compressionAge = version, 0
+		}
 	}
 	return m
 }
