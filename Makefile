@@ -159,7 +159,7 @@ test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... 
 	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
 
 .PHONY: test-one
-test-one: test-tools $(if $(findstring hack/test/install,$(PACKAGE)),install-test-tools) $(if $(findstring test/system,$(PACKAGE)),test-packages) ## run the tests of PACKAGE=; TEST= selects a test by name, SPEC= an operator spec by its text
+test-one: test-tools $(if $(findstring hack/test/install,$(PACKAGE)),artifact-test-tools) $(if $(findstring test/system,$(PACKAGE)),test-packages) ## run the tests of PACKAGE=; TEST= selects a test by name, SPEC= an operator spec by its text
 	@$(MAKE) $(FIND_ROCKSDB) test-one-stage
 
 .PHONY: test-one-stage
@@ -181,14 +181,27 @@ test-debian: require-go ## test `make run` on a minimal installation of each of 
 	@for suite in $(DEBIAN_SUITES); do $(STAGE) "test: make run on a minimal Debian $$suite" hack/test/run-on-debian.sh $$suite; done
 DEBIAN_SUITES ?= bookworm trixie
 
-# test-install tests the packages, charts, CRDs and documentation with helm and kubectl. It is part
-# of test-system rather than test, because its tools take minutes to build.
+# test-install tests the charts, CRDs and documentation with helm and kubectl. It is part of
+# test-system rather than test, because its tools take minutes to build.
 .PHONY: test-install
 test-install: install-test-tools $(GOTESTSUM)
-	@$(STAGE) 'test: packages, charts, CRDs, documentation and dashboard' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
+	@$(STAGE) 'test: charts, CRDs and documentation' $(INSTALL_TESTS) -skip '$(RELEASE_TESTS)'
+INSTALL_TESTS = $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
+RELEASE_TESTS := ^TestRelease
 
 .PHONY: install-test-tools
-install-test-tools: install-test-packages kube-assets release-here $(KUBECONFORM) $(PROMTOOL) $(KREW)
+install-test-tools: packages kube-assets $(KUBECONFORM) $(PROMTOOL)
+
+.PHONY: test-release
+test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, conformance, demo-migration and upgrade-test
+	@hack/test/all.sh '$(MAKE) test-artifacts' '$(MAKE) test-rocksdb-versions' '$(MAKE) conformance' '$(MAKE) demo-migration' '$(MAKE) upgrade-test'
+
+.PHONY: test-artifacts
+test-artifacts: artifact-test-tools $(GOTESTSUM) ## test the release's packages and licenses, the Dockerfile, and the dashboard in a browser
+	@$(STAGE) 'test: packages, Dockerfile and dashboard' $(INSTALL_TESTS) -count=1 -run '$(RELEASE_TESTS)'
+
+.PHONY: artifact-test-tools
+artifact-test-tools: install-test-tools install-test-packages release-here $(KREW)
 
 # The tests install the release packages in a minimal Debian container, which only root can start.
 .PHONY: install-test-packages
@@ -203,7 +216,7 @@ test-system: ## run the installation tests, short versions of faults, overload, 
 	@hack/build/report.sh $(MAKE) test-system-stages
 
 .PHONY: test-system-stages
-test-system-stages: test-packages install-test-packages $(GOTESTSUM) $(S3_SERVER)
+test-system-stages: test-packages $(GOTESTSUM) $(S3_SERVER)
 	@git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null && $(MAKE) $(RELEASED_SERVER) || [ $$? = 128 ] || exit 1
 	@hack/test/beside.sh '$(MAKE) test-install' '$(MAKE) test-members'
 	@$(STAGE) 'test: backups to S3' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(S3_TESTS)' ./server/cmd/metastore
@@ -328,7 +341,7 @@ golden: packages ## record golden data directories for the current format versio
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/node -run 'TestWriteGolden$$' -v -count=1 -golden.write
 
 .PHONY: race
-race: test-packages install-test-tools $(S3_SERVER) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
+race: test-packages artifact-test-tools $(S3_SERVER) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
 	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m $(RACE)
 RACE ?= ./api/... ./hack/... ./operator/... ./server/...
 

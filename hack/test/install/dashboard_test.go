@@ -66,7 +66,7 @@ func (b *browser) waitForText(selector, pattern string) {
 	b.waitForScript(fmt.Sprintf("document.querySelector(%q)?.innerText", selector), pattern)
 }
 
-func TestDashboardInABrowser(t *testing.T) {
+func TestReleaseDashboardWorksInABrowser(t *testing.T) {
 	r, names := openTerminal(t), []string{"first", "second", hostileName}
 	var clients, peers, initial []string
 	for _, name := range names {

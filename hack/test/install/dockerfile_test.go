@@ -13,9 +13,9 @@ import (
 	"testing"
 )
 
-// TestDockerfile builds both targets without Docker. Each stage is a directory that holds only what
-// the stage copies, and its RUN commands use this machine's toolchain in place of the base image's.
-func TestDockerfile(t *testing.T) {
+// TestReleaseDockerfileBuilds builds both targets without Docker. Each stage is a directory that holds only
+// what the stage copies, and its RUN commands use this machine's toolchain in place of the base image's.
+func TestReleaseDockerfileBuilds(t *testing.T) {
 	t.Parallel()
 	stages := buildStages(t, readFile(t, "Dockerfile"))
 	for target, want := range map[string]struct{ flag, output, license string }{

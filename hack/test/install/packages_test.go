@@ -54,9 +54,9 @@ func signedRelease(t *testing.T) (dir string) {
 	return r.folder
 }
 
-// TestPackages follows docs/install/packages.md on systems without a compiler. The e2e suite covers the manifest and
+// TestReleasePackagesInstall follows docs/install/packages.md on systems without a compiler. The e2e suite covers the manifest and
 // the chart with real pods.
-func TestPackages(t *testing.T) {
+func TestReleasePackagesInstall(t *testing.T) {
 	release := signedRelease(t)
 	startAPI(t)
 	kubeconfig := openCluster(t, "packages").kubeconfig
