@@ -11,6 +11,7 @@ import (
 
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/store/watch"
+	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -378,6 +379,7 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 	}
 	var refusal error // the error that recheckPermission returns
 	c := rangeStreamer{server: s.s, ctx: ctx, recheckPermission: func() error { return refusal }, nextKey: []byte("k"), rangeEnd: []byte("l"), remainingKeyCount: 1 << 40, chunkRequestOptions: &pb.RangeRequest{}}
+	c.chunkKeyLimit, c.pacer = firstRangeChunkMaxKeys, pace.New()
 	var last *pb.RangeResponse
 	total := 0
 	err := c.sendAllChunks(func(m any) error {

@@ -2,12 +2,15 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"math"
 
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/requests"
 	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,9 +22,13 @@ import (
 // firstRangeChunkMaxKeys is the maximum number of keys in the first chunk of a RangeStream.
 const firstRangeChunkMaxKeys = 10
 
-// RangeStream streams a range in chunks of about MaxRequestBytes, all read at the same revision. Only the
-// last chunk has a header, which carries the store's revision at the start of the stream. The Count and More
-// fields of the last chunk describe the whole range.
+// errChunkTooLarge aborts the read of a chunk that must be read again with fewer keys.
+var errChunkTooLarge = errors.New("rpc: the chunk exceeds its size limit")
+
+// RangeStream streams a range in chunks of about MaxRequestBytes, and at most twice that unless a chunk has
+// a single key. All chunks are read at the same revision. Only the last chunk has a header, which carries the
+// store's revision at the start of the stream. The Count and More fields of the last chunk describe the whole
+// range.
 func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServer[pb.RangeStreamResponse]) error {
 	if err := requests.CheckRangeStream(r); err != nil {
 		return err
@@ -42,7 +49,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	}
 	c.chunkKeyLimit = firstRangeChunkMaxKeys
 	if r.Limit < 0 {
-		c.chunkKeyLimit = 0 // send everything in one chunk, as etcd does
+		c.chunkKeyLimit = 0 // send everything in one chunk, as etcd does, if it fits
 	}
 	respond := c.sendAllChunks
 	if r.CountOnly {
@@ -128,7 +135,9 @@ func (c *rangeStreamer) sendChunk(send func(any) error) (last bool, err error) {
 	if err := send(codec.WrapWithReservation(&pb.RangeStreamResponse{RangeResponse: out}, extraKVs, &d)); err != nil {
 		return false, err
 	}
-	c.chunkKeyLimit = nextChunkKeyLimit(c.chunkKeyLimit, size, c.server.opts.MaxRequestBytes)
+	if size < c.server.opts.MaxRequestBytes/2 {
+		c.chunkKeyLimit *= 2
+	}
 	if api := c.server.tenantAPI; api != nil {
 		api.accessPolicy().ChargeResponseBytes(int64(size))
 	}
@@ -141,10 +150,7 @@ func (c *rangeStreamer) readNextChunk(d *budget.Reservation) (*pb.RangeResponse,
 	c.chunkKeyLimit = min(c.chunkKeyLimit, c.remainingKeyCount)
 	// Look up the keyspace for every chunk, because installing a Raft snapshot replaces its state machine.
 	// The new state machine either still has the revision or reports that it is compacted.
-	res, err := c.server.backend.Keyspace().RangeChunk(&pb.RangeRequest{
-		Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, Limit: c.chunkKeyLimit,
-		KeysOnly: c.chunkRequestOptions.KeysOnly, SortTarget: c.chunkRequestOptions.SortTarget,
-	}, d.Grow)
+	res, err := c.readKVsWithinSizeLimit(c.server.backend.Keyspace(), d)
 	if err != nil {
 		return nil, nil, rpcerr.ToGRPC(err)
 	}
@@ -171,6 +177,33 @@ func (c *rangeStreamer) readNextChunk(d *budget.Reservation) (*pb.RangeResponse,
 	return out, res.MoreEncodedKVs, nil
 }
 
+// readKVsWithinSizeLimit reads the key-value pairs of the next chunk, and lowers chunkKeyLimit until they fit.
+// The index does not know the sizes of values, and rows are loaded in revision order rather than key order, so
+// a read that grows too large cannot be truncated. It is aborted at the limit and repeated with fewer keys.
+func (c *rangeStreamer) readKVsWithinSizeLimit(k *state.Keyspace, d *budget.Reservation) (mvcc.RangeResult, error) {
+	reserve := func(sizeBytes int) error {
+		if c.chunkKeyLimit != 1 && d.SizeBytes()+int64(sizeBytes) > 2*int64(c.server.opts.MaxRequestBytes) {
+			return errChunkTooLarge
+		}
+		return d.Grow(sizeBytes)
+	}
+	for {
+		d.Reset()
+		res, err := k.RangeChunk(&pb.RangeRequest{
+			Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, Limit: c.chunkKeyLimit,
+			KeysOnly: c.chunkRequestOptions.KeysOnly, SortTarget: c.chunkRequestOptions.SortTarget,
+		}, reserve)
+		switch {
+		case !errors.Is(err, errChunkTooLarge):
+			return res, err
+		case c.chunkKeyLimit == 0:
+			c.chunkKeyLimit = firstRangeChunkMaxKeys
+		default:
+			c.chunkKeyLimit = max(c.chunkKeyLimit/4, 1)
+		}
+	}
+}
+
 // countTotalKeys returns the number of keys in the whole range. more indicates that keys remain after the last
 // chunk.
 func (c *rangeStreamer) countTotalKeys(more bool) (int64, error) {
@@ -182,16 +215,4 @@ func (c *rangeStreamer) countTotalKeys(more bool) (int64, error) {
 		return 0, err
 	}
 	return c.sentKeyCount + rest.Count, nil
-}
-
-// nextChunkKeyLimit adapts the number of keys per chunk to the target size. It doubles the number if the last
-// chunk was below half the target, and halves it if the chunk was above twice the target.
-func nextChunkKeyLimit(keys int64, gotBytes, wantBytes int) int64 {
-	switch {
-	case gotBytes < wantBytes/2:
-		return keys * 2
-	case gotBytes > wantBytes*2:
-		return max(keys/2, 1)
-	}
-	return keys
 }
