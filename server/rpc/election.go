@@ -112,7 +112,12 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.Serv
 			return err
 		}
 	}
-	return rpcerr.FromContext(stream.Context())
+	if ctx.Err() != nil {
+		return rpcerr.FromContext(stream.Context())
+	}
+	// Observe hides the error that stopped it. A deleted keyspace must not look like an election without a leader.
+	_, err = s.keyspaceForRead(ctx, true)
+	return err
 }
 
 func newLeaderResponse(r *clientv3.GetResponse) *v3electionpb.LeaderResponse {

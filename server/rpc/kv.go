@@ -126,6 +126,29 @@ func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state
 	return k, nil
 }
 
+// readKeyspace calls read with the keyspace's current state, for a read that can outlast the keyspace. If read
+// finds that state deleted and returns state.ErrKeyspaceNotFound, the keyspace may only have moved to another
+// Raft group, and read is then called again.
+func (s *Server) readKeyspace(ctx context.Context, read func(*state.Keyspace) error) error {
+	for {
+		k, err := s.keyspaceForRead(ctx, true)
+		if err != nil {
+			return err
+		}
+		if err := read(k); !errors.Is(err, state.ErrKeyspaceNotFound) || !k.IsDeleted() {
+			return err
+		}
+	}
+}
+
+// notFoundIfDeleted replaces the outcome of a read of k if k was deleted, because the read may have missed rows.
+func notFoundIfDeleted(k *state.Keyspace, err error) error {
+	if k.IsDeleted() {
+		return state.ErrKeyspaceNotFound
+	}
+	return err
+}
+
 func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	if err := s.checkQuota(ctx, requests.PutQuotaCostBytes(r)); err != nil {
 		return nil, err

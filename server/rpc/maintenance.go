@@ -103,8 +103,11 @@ func (s *Server) keyspaceAndAuthStateHash() string {
 // Status reports this member's local view and works without a leader.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	s.setStatusHeaders(ctx)
-	m, st := s.backend.Keyspace(), s.backend.Status()
-	size := m.Size()
+	m, err := s.keyspaceForRead(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	st, size := s.backend.Status(), m.Size()
 	resp := &pb.StatusResponse{
 		Header:           s.newResponseHeaderAt(m.KV().Rev()),
 		Version:          EtcdVersion,
@@ -155,10 +158,11 @@ func (s *maintenanceServer) runThrottledHash(ctx context.Context, duration prome
 	err := withSemaphoreSlot(ctx, s.hashLock, func() error {
 		return withSemaphoreSlot(ctx, s.hashSemaphore, func() error {
 			defer func(begin time.Time) { duration.Observe(time.Since(begin).Seconds()) }(time.Now())
-			k := s.backend.Keyspace()
-			return k.RetryWhileDeletePending(ctx, func() error {
-				pacer := pace.New()
-				return hash(k, func() error { return pacer.Pause(ctx) })
+			return s.readKeyspace(ctx, func(k *state.Keyspace) error {
+				return k.RetryWhileDeletePending(ctx, func() error {
+					pacer := pace.New()
+					return notFoundIfDeleted(k, hash(k, func() error { return pacer.Pause(ctx) }))
+				})
 			})
 		})
 	})

@@ -80,8 +80,12 @@ type rangeStreamer struct {
 }
 
 // countRemainingKeys counts the keys in the part of the range that has not been sent.
-func (c *rangeStreamer) countRemainingKeys() (*pb.RangeResponse, error) {
-	resp, err := c.server.backend.Keyspace().Range(&pb.RangeRequest{Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, CountOnly: true})
+func (c *rangeStreamer) countRemainingKeys() (resp *pb.RangeResponse, err error) {
+	err = c.server.readKeyspace(c.ctx, func(k *state.Keyspace) (err error) {
+		r := &pb.RangeRequest{Key: c.nextKey, RangeEnd: c.rangeEnd, Revision: c.readRev, CountOnly: true}
+		resp, err = k.Range(r)
+		return notFoundIfDeleted(k, err)
+	})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
@@ -150,7 +154,11 @@ func (c *rangeStreamer) readNextChunk(d *budget.Reservation) (*pb.RangeResponse,
 	c.chunkKeyLimit = min(c.chunkKeyLimit, c.remainingKeyCount)
 	// Look up the keyspace for every chunk, because installing a Raft snapshot replaces its state machine.
 	// The new state machine either still has the revision or reports that it is compacted.
-	res, err := c.readKVsWithinSizeLimit(c.server.backend.Keyspace(), d)
+	var res mvcc.RangeResult
+	err := c.server.readKeyspace(c.ctx, func(k *state.Keyspace) (err error) {
+		res, err = c.readKVsWithinSizeLimit(k, d)
+		return notFoundIfDeleted(k, err)
+	})
 	if err != nil {
 		return nil, nil, rpcerr.ToGRPC(err)
 	}

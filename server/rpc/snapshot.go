@@ -10,6 +10,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -59,31 +60,8 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 		return err
 	}
 	defer func(begin time.Time) { s.requestMetrics.SnapshotDuration.Observe(time.Since(begin).Seconds()) }(time.Now())
-	k := s.backend.Keyspace()
-	err := k.RetryWhileDeletePending(ctx, func() error {
-		view, err := k.Snapshot()
-		if err != nil {
-			return err
-		}
-		defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
-		if view.IsLoading {
-			return mvcc.ErrRetired
-		}
-		return s.streamSnapshotWithLimits(ctx, func(ctx context.Context, progress func()) error {
-			snapshot, err := etcdsnap.NewStreamer(ctx, view)
-			if err != nil {
-				return err
-			}
-			s.opts.Logger.Info("sending snapshot to client", "bytes", snapshot.SizeBytes())
-			setSnapshotHeader(ctx, snapshot.Metadata())
-			return snapshot.Stream(ctx, func(chunk []byte, remaining int64) error {
-				if err := ctx.Err(); err != nil {
-					return err
-				}
-				progress()
-				return send(chunk, remaining)
-			})
-		})
+	err := s.readKeyspace(ctx, func(k *state.Keyspace) error {
+		return k.RetryWhileDeletePending(ctx, func() error { return s.sendSnapshotOf(ctx, k, send) })
 	})
 	switch {
 	case err == nil:
@@ -94,6 +72,36 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 		return errSnapshotEngineClosed
 	}
 	return rpcerr.ToGRPC(err)
+}
+
+// sendSnapshotOf streams a snapshot of k. Once it has started, a deletion of the keyspace does not affect it.
+func (s *Server) sendSnapshotOf(ctx context.Context, k *state.Keyspace, send func([]byte, int64) error) error {
+	view, err := k.Snapshot()
+	if err != nil {
+		return notFoundIfDeleted(k, err)
+	}
+	defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
+	if k.IsDeleted() {
+		return state.ErrKeyspaceNotFound
+	}
+	if view.IsLoading {
+		return mvcc.ErrRetired
+	}
+	return s.streamSnapshotWithLimits(ctx, func(ctx context.Context, progress func()) error {
+		snapshot, err := etcdsnap.NewStreamer(ctx, view)
+		if err != nil {
+			return err
+		}
+		s.opts.Logger.Info("sending snapshot to client", "bytes", snapshot.SizeBytes())
+		setSnapshotHeader(ctx, snapshot.Metadata())
+		return snapshot.Stream(ctx, func(chunk []byte, remaining int64) error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			progress()
+			return send(chunk, remaining)
+		})
+	})
 }
 
 // streamSnapshotWithLimits calls stream to send a snapshot. It returns early if the client stops reading, or if the
