@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
 )
@@ -88,6 +89,37 @@ func TestStalledResponses(t *testing.T) {
 		t.Errorf("%d pairs", len(r.Kvs))
 	}
 	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
+}
+
+// A proxy carries all clients over one connection. Lists that are not being read delay no other RPC on it, even
+// if they hold the connection's share of the budget, and are still complete when their clients continue.
+func TestSlowReadersDoNotBlockSharedConnection(t *testing.T) {
+	const lists, keys = 3, 9
+	s := serveWith(t, Options{ResponseBudgetBytes: 73 << 20}, watch.Options{}, func(o *grpcserver.Options) {
+		o.StallTimeout = time.Hour
+	})
+	s.fill(t, "k", keys, 1<<20)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	var slow []grpc.ClientStream
+	for range lists {
+		list := must[grpc.ClientStream](t)(s.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true},
+			pb.KV_Range_FullMethodName, grpc.MaxCallRecvMsgSize(1<<30)))
+		all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+		if err := errors.Join(list.SendMsg(all), list.CloseSend()); err != nil {
+			t.Fatal(err)
+		}
+		must[metadata.MD](t)(list.Header()) // The headers arrive once the response is complete.
+		slow = append(slow, list)
+	}
+	lease := must[*clientv3.LeaseGrantResponse](t)(s.client.Grant(ctx, 60))
+	must[*clientv3.LeaseKeepAliveResponse](t)(s.client.KeepAliveOnce(ctx, lease.ID))
+	must[*clientv3.GetResponse](t)(s.client.Get(ctx, "k000"))
+	for _, list := range slow {
+		if r := new(pb.RangeResponse); list.RecvMsg(r) != nil || len(r.Kvs) != keys {
+			t.Errorf("a slow client got %d of %d keys", len(r.Kvs), keys)
+		}
+	}
 }
 
 // Response buffers are reused after they are sent. No client receives another client's data, even if clients

@@ -33,7 +33,11 @@ const queuedWaitFactor = 10
 // A connection may hold as much as is free minus a quarter of the limit, and always at least 1/64 of the
 // limit. Connections that never release memory therefore leave some for others. Network switches share their
 // buffers in the same way (Choudhury and Hahne, Dynamic Queue Length Thresholds, 1998). A single connection
-// can reach 3/8 of the limit.
+// can reach 3/8 of the limit that way.
+//
+// A connection may be a proxy's, and carry many clients. An RPC that needs at most 1/64 of the limit may
+// therefore exceed its connection's share while 3/8 of the limit stay free, so that it does not wait for the
+// large responses of slow clients.
 //
 // All connections of one keyspace together can reach 7/16 of the limit, so clients that do not read their
 // responses stall only their own keyspace. The default keyspace has no such cap, because it is often the only
@@ -162,7 +166,7 @@ func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <
 	needsPermit := d.heldBytes > 0 && (d.heldBytes+n > b.limitBytes/64 || !b.canReserveWithoutPermit(d.keyspaceID, n))
 	hasPermit := b.holdsLargeResponsePermit(d)
 	switch {
-	case !b.fitsClientLimits(d.clientKey, n):
+	case !b.fitsClientLimits(d, n):
 		// The client has not read an earlier response yet, so this RPC must wait for memory. Give up the
 		// permit, so that another RPC can build a large response in the meantime.
 		if hasPermit && b.bytesByClient[d.clientKey] > d.heldBytes {
@@ -196,9 +200,12 @@ func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <
 	return b.memoryFreedCh, nil
 }
 
-func (b *Budget) fitsClientLimits(c clientKey, n int64) bool {
-	free := b.limitBytes - b.usedBytes
-	if n > free || b.bytesByClient[c]+n > max(b.limitBytes/64, free-b.limitBytes/4) {
+// fitsClientLimits reports whether d's connection and keyspace may hold n more bytes. The caller holds mu.
+func (b *Budget) fitsClientLimits(d *Reservation, n int64) bool {
+	c, free := d.clientKey, b.limitBytes-b.usedBytes
+	fitsConnShare := b.bytesByClient[c]+n <= max(b.limitBytes/64, free-b.limitBytes/4)
+	mayExceedConnShare := d.heldBytes+n <= b.limitBytes/64 && free-n >= b.limitBytes/8*3
+	if n > free || !fitsConnShare && !mayExceedConnShare {
 		return false
 	}
 	return c.keyspaceID == 0 || b.bytesByKeyspace[c.keyspaceID]+n <= max(b.limitBytes/64, free-b.limitBytes/8)

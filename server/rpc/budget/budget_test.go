@@ -251,3 +251,37 @@ func TestBudgetWaits(t *testing.T) {
 		}
 	})
 }
+
+// Behind a proxy, all clients share one connection. Slow readers that hold its share do not block the moderate
+// responses of the others, and all of them together still leave memory for other connections.
+func TestModerateResponsesExceedConnectionShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 128 << 20
+		b := New(limit, limit, nil)
+		if _, err := readList(t.Context(), b, 0, "proxy", limit/8*3); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := readList(t.Context(), b, 0, "proxy", limit/32); err == nil {
+			t.Error("a large response exceeded the connection's share")
+		}
+		for err := error(nil); err == nil; {
+			_, err = readList(t.Context(), b, 0, "proxy", limit/64)
+		}
+		if used := b.UsedBytes(); used != limit/8*5 {
+			t.Errorf("the connection holds %d bytes, want %d", used, limit/8*5)
+		}
+		if _, err := readList(t.Context(), b, 0, "other", limit/16); err != nil {
+			t.Errorf("another connection: %v", err)
+		}
+	})
+}
+
+func TestUnreservedResponseBeyondShareIsOverdraft(t *testing.T) {
+	b := New(8<<20, 8<<20, nil)
+	for i, want := range []bool{false, false, false, true} {
+		d := b.NewReservationForConn(t.Context(), "a")
+		if got := d.DetachWithSize(1 << 20).IsOverdraft(); got != want {
+			t.Errorf("response %d is an overdraft: %t, want %t", i, got, want)
+		}
+	}
+}

@@ -40,6 +40,8 @@ type Reservation struct {
 	// oversized is this RPC's element of budget.oversizedQueue, or nil. heldBytes is 0 while it is set. It
 	// changes only under budget.mu.
 	oversized *oversizedResponse
+	// isOverdraft never changes after DetachWithSize has created the reservation.
+	isOverdraft bool
 }
 
 // NewReservation returns an empty reservation for the gRPC call in ctx.
@@ -119,17 +121,26 @@ func (d *Reservation) DetachWithSize(sizeBytes int) *Reservation {
 	defer d.budget.mu.Unlock()
 	if r := d.oversized; r != nil {
 		d.oversized = nil
-		if !d.budget.fitsClientLimits(d.clientKey, int64(sizeBytes)) || int64(sizeBytes) > d.budget.MaxReservationBytes() {
+		if !d.budget.fitsClientLimits(d, int64(sizeBytes)) || int64(sizeBytes) > d.budget.MaxReservationBytes() {
 			d.budget.armSendTimeout(r)
 			return &Reservation{budget: d.budget, oversized: r, needsRelease: true}
 		}
 		d.budget.dequeueOversized(r)
 	}
-	d.budget.addUsedBytes(d.clientKey, int64(sizeBytes)-d.heldBytes)
+	extra := int64(sizeBytes) - d.heldBytes
+	isOverdraft := extra > MaxBudgetExemptBytes && !d.budget.fitsClientLimits(d, extra)
+	d.budget.addUsedBytes(d.clientKey, extra)
 	d.budget.finishBuildingResponse(d)
 	d.heldBytes = 0
-	return &Reservation{budget: d.budget, clientKey: d.clientKey, heldBytes: int64(sizeBytes), needsRelease: true}
+	return &Reservation{
+		budget: d.budget, clientKey: d.clientKey, heldBytes: int64(sizeBytes), needsRelease: true,
+		isOverdraft: isOverdraft,
+	}
 }
+
+// IsOverdraft reports whether DetachWithSize took memory for d that Grow would have refused. The budget does not
+// bound such reservations, so the caller must.
+func (d *Reservation) IsOverdraft() bool { return d.isOverdraft }
 
 // Release returns all reserved bytes to the budget.
 func (d *Reservation) Release() {

@@ -64,6 +64,9 @@ type largeResponse struct {
 	unsentBufferCount atomic.Int32
 }
 
+// IsWithinBudget implements grpcserver.BudgetedResponse.
+func (r *largeResponse) IsWithinBudget() bool { return !r.reservation.IsOverdraft() }
+
 // Get implements mem.BufferPool.
 func (r *largeResponse) Get(n int) *[]byte {
 	b := make([]byte, n)

@@ -355,8 +355,10 @@ func (c *conn) close() {
 	}
 	clear(c.streamByID)
 	c.writeBufTakenCond.Broadcast()
-	if c.sendTimeoutTimer != nil {
-		c.sendTimeoutTimer.Stop()
+	for _, timer := range []*time.Timer{c.sendTimeoutTimer, c.stalledResponseTimer, c.stalledRequestTimer} {
+		if timer != nil {
+			timer.Stop()
+		}
 	}
 	c.mu.Unlock()
 	_ = c.netConn.Close() // this makes the next read fail, which stops the goroutine that reads the connection

@@ -10,7 +10,8 @@ import (
 )
 
 // These limits apply to each connection. They count the bytes that the client has actually sent, not the
-// sizes it has announced. docs/reference/limits.md describes them for users.
+// sizes it has announced. A connection may be a proxy's, so a slow stream must not keep it at a limit (see
+// stalled_streams.go). docs/reference/limits.md describes them for users.
 const (
 	// maxIncompleteRequests limits the RPCs that cannot start because their request is incomplete. Further
 	// streams are refused, and gRPC clients retry them.
@@ -21,10 +22,6 @@ const (
 	// maxConnRequestBytes limits the total memory of a connection's requests, each counted from its first
 	// byte until its handler returns. Above half of this limit, large requests are received one at a time.
 	maxConnRequestBytes = 64 << 20
-	// maxUnreadResponseBytes limits the total size of the finished responses that a client has not read yet.
-	// Above the limit, the connection starts no new RPCs. The largest response is not counted, so that a
-	// single large Range response does not block other RPCs.
-	maxUnreadResponseBytes = 16 << 20
 )
 
 // connResourceUsage tracks the requests, handlers and unread responses of one connection, so that the
@@ -36,10 +33,12 @@ type connResourceUsage struct {
 	// fullyReceivedRequestBytes is the part of requestBytes that belongs to fully received requests. That memory
 	// is freed when their handlers return, even if the client sends nothing more.
 	fullyReceivedRequestBytes int
-	// unreadResponseBytes is the total size of the finished responses that the client has not read yet.
-	// unbudgetedResponseBytes is the part of that total for which no memory was reserved in the response
-	// memory budget.
-	unreadResponseBytes, unbudgetedResponseBytes int
+	// unbudgetedResponseBytes is the total size of the finished responses that the client has not read yet,
+	// except those that the response memory budget bounds (see BudgetedResponse).
+	unbudgetedResponseBytes int
+	// stalledResponseTimer and stalledRequestTimer reset the streams that keep others in streamsAwaitingAdmission
+	// and streamsAwaitingWindowUpdate. Each is nil unless it is running.
+	stalledResponseTimer, stalledRequestTimer *time.Timer
 	// sendTimeoutTimer resets the streams whose client has stopped reading the response. It is nil if no
 	// response is waiting for the client.
 	sendTimeoutTimer *time.Timer
@@ -114,6 +113,7 @@ func (c *conn) extendRecvWindow(x *stream) {
 	default:
 		x.awaitingWindowUpdate = true
 		c.streamsAwaitingWindowUpdate = append(c.streamsAwaitingWindowUpdate, x)
+		c.armStalledRequestCheck()
 	}
 }
 
@@ -140,22 +140,13 @@ func (c *conn) admitOrQueueRPC(x *stream) bool {
 		return true
 	}
 	c.streamsAwaitingAdmission = append(c.streamsAwaitingAdmission, x)
+	c.armStalledResponseCheck()
 	x.armDeadlineTimer()
 	return false
 }
 
 func (c *conn) exceedsResourceLimits() bool {
-	return c.handlersRunningAfterReset >= maxHandlersRunningAfterReset || c.unreadResponseBytes > maxUnreadResponseBytes && c.unreadResponseBytes-c.largestUnreadResponseBytes() > maxUnreadResponseBytes ||
-		c.unbudgetedResponseBytes > unbudgetedBytesAllowedPerConn && c.server.unbudgetedResponseBytes.Load() > c.server.opts.MaxUnbudgetedResponseBytes
-}
-
-func (c *conn) largestUnreadResponseBytes() (n int) {
-	for _, x := range c.sendBlockedStreams {
-		if x.finalStatus != nil {
-			n = max(n, x.unsentBytes)
-		}
-	}
-	return n
+	return c.handlersRunningAfterReset >= maxHandlersRunningAfterReset || c.exceedsUnbudgetedResponseLimit()
 }
 
 // admitWaitingRPCs starts queued RPCs, oldest first, as long as the connection is within its resource limits.
@@ -235,9 +226,13 @@ func (c *conn) checkRequestMemoryLimit(x *stream) error {
 	if c.requestBytes <= maxConnRequestBytes {
 		return nil
 	}
-	code := http2.ErrCodeRefusedStream // no handler has started, so the client may retry
+	return http2.StreamError{StreamID: x.id, Code: x.requestRefusalCode()}
+}
+
+// requestRefusalCode returns the error code with which to reset a stream for the memory that its request uses.
+func (x *stream) requestRefusalCode() http2.ErrCode {
 	if x.handlerRunning {
-		code = http2.ErrCodeEnhanceYourCalm
+		return http2.ErrCodeEnhanceYourCalm
 	}
-	return http2.StreamError{StreamID: x.id, Code: code}
+	return http2.ErrCodeRefusedStream // no handler has started, so the client may retry
 }

@@ -221,7 +221,8 @@ func TestConcurrentLargeRequests(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.unreadResponseBytes != 0 || u.largeWindowStreamCount != 0 {
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.unbudgetedResponseBytes != 0 ||
+		u.largeWindowStreamCount != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
@@ -254,26 +255,29 @@ func TestLargeRequestsWaitForHandlers(t *testing.T) {
 	}
 }
 
-// No new RPC starts while the client leaves too many responses unread.
+// unreadLimitBytes is Options.MaxUnbudgetedResponseBytes in the tests with large responses.
+const unreadLimitBytes = 4 << 20
+
+// No new RPC starts while the client leaves too many unbudgeted responses unread.
 func TestUnreadResponseLimit(t *testing.T) {
 	t.Run("read", func(t *testing.T) { testUnreadResponseLimit(t, false) })
 	t.Run("cancelled", func(t *testing.T) { testUnreadResponseLimit(t, true) })
 }
 
 func testUnreadResponseLimit(t *testing.T, cancelled bool) {
-	r := startWith(t, func(o *Options) { o.MaxConcurrentStreams = 1 << 20 })
+	r := startWith(t, func(o *Options) { o.MaxUnbudgetedResponseBytes = unreadLimitBytes })
 	w := dialRaw(t, r.addr)
 	const size = 1 << 20
 	large := request(t, &pb.PutRequest{Value: make([]byte, size)})
-	const calls = 2 * maxUnreadResponseBytes / size
+	const calls = 2 * unreadLimitBytes / size
 	c := r.onlyConn(t)
 	for i := range uint32(calls) {
 		w.headers(2*i+1, false)
 		w.send(2*i+1, large)
 		eventually(t, "the call was answered or waits", func() bool { return c.blockedCalls() == int(i)+1 })
 	}
-	if u := c.usageNow(); len(u.streamsAwaitingAdmission) == 0 || u.unreadResponseBytes > maxUnreadResponseBytes+2*size {
-		t.Errorf("%d bytes of answers are held", u.unreadResponseBytes)
+	if u := c.usageNow(); len(u.streamsAwaitingAdmission) == 0 || u.unbudgetedResponseBytes > unreadLimitBytes+2*size {
+		t.Errorf("%d bytes of answers are held", u.unbudgetedResponseBytes)
 	}
 	if cancelled {
 		wait := len(c.usageNow().streamsAwaitingAdmission)
@@ -296,12 +300,12 @@ func testUnreadResponseLimit(t *testing.T, cancelled bool) {
 
 // A single large unread response does not block the client's other RPCs.
 func TestLargeUnreadResponse(t *testing.T) {
-	r := startWith(t, func(o *Options) { o.MaxRecvMessageBytes = 2 * maxUnreadResponseBytes })
+	r := startWith(t, func(o *Options) { o.MaxRecvMessageBytes = 2 * unreadLimitBytes })
 	w := dialRaw(t, r.addr)
 	c := r.onlyConn(t)
 	w.headers(1, false)
-	w.send(1, request(t, &pb.PutRequest{Value: make([]byte, maxUnreadResponseBytes*3/2)}))
-	eventually(t, "the answer waits", func() bool { return c.unsentBytes() > maxUnreadResponseBytes })
+	w.send(1, request(t, &pb.PutRequest{Value: make([]byte, unreadLimitBytes*3/2)}))
+	eventually(t, "the answer waits", func() bool { return c.unsentBytes() > unreadLimitBytes })
 	w.must(w.WriteWindowUpdate(0, 1<<20))
 	w.headers(3, false)
 	w.must(w.WriteData(3, true, emptyMessage))
@@ -310,7 +314,7 @@ func TestLargeUnreadResponse(t *testing.T) {
 			t.Fatal(heard)
 		}
 	}
-	if c.unsentBytes() <= maxUnreadResponseBytes {
+	if c.unsentBytes() <= unreadLimitBytes {
 		t.Error("the large answer is sent")
 	}
 }

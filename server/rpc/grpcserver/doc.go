@@ -10,7 +10,8 @@
 //
 // Per-connection limits, defined in conn_limits.go, protect the server from misbehaving clients. They count
 // the bytes that a client has sent rather than announced, and they count a handler until it returns. At a
-// limit, new RPCs wait or are refused with a retryable error. Running RPCs still get their responses.
+// limit, new RPCs wait or are refused with a retryable error. A proxy may carry many clients over one
+// connection, so the streams that keep others waiting are reset (stalled_streams.go).
 //
 // The server passes gRPC's interoperability tests, and h2spec over TLS. Without TLS, h2spec fails six of its
 // 146 cases and skips four, because they need a successful GET, which etcd also rejects without TLS. The

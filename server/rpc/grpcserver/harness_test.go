@@ -146,6 +146,7 @@ func options() Options {
 	return Options{
 		Credentials: insecure.NewCredentials(), Codec: encoding.GetCodecV2(grpcproto.Name),
 		MaxRecvMessageBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, MaxUnbudgetedResponseBytes: 1 << 20,
+		StallTimeout:          time.Hour,
 		KeepaliveEnforcement:  keepalive.EnforcementPolicy{MinTime: time.Second},
 		Keepalive:             keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
 		InlineFactoryByMethod: map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: deleteInline}, MaxInlineRequestBytes: 100,

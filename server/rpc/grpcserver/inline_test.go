@@ -39,7 +39,8 @@ func TestInlineHandler(t *testing.T) {
 			}
 		}
 	}
-	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.fullyReceivedRequestBytes != 0 || u.unreadResponseBytes != 0 || u.handlersRunningAfterReset != 0 || u.incompleteRequestCount != 0 {
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.fullyReceivedRequestBytes != 0 ||
+		u.unbudgetedResponseBytes != 0 || u.handlersRunningAfterReset != 0 || u.incompleteRequestCount != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }

@@ -23,7 +23,7 @@ import (
 // file descriptors are available again.
 const maxAcceptBackoff = time.Second
 
-// Options configures a Server. All fields except SendTimeout are required.
+// Options configures a Server. All fields except SendTimeout and StallTimeout are required.
 type Options struct {
 	// Credentials performs the handshake of a connection and identifies the client.
 	Credentials credentials.TransportCredentials
@@ -49,6 +49,9 @@ type Options struct {
 	// the response memory budget does not count, such as small ones. Above the limit, connections with many
 	// such responses start no new RPCs.
 	MaxUnbudgetedResponseBytes int64
+	// StallTimeout is how long an RPC waits at that limit before the responses that the connection's other streams
+	// are not reading are dropped. The default is one second.
+	StallTimeout time.Duration
 	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
 	// the stream is reset, which frees the response's memory for others. The default is one minute.
 	SendTimeout time.Duration
@@ -106,6 +109,7 @@ type Server struct {
 func NewServer(o Options) *Server {
 	copying, _ := o.Codec.(FastPathCodec)
 	o.SendTimeout = cmp.Or(o.SendTimeout, time.Minute)
+	o.StallTimeout = cmp.Or(o.StallTimeout, time.Second)
 	return &Server{
 		opts: o, fastPathCodec: copying, methodByFullName: map[string]*registeredMethod{}, serviceInfoByName: map[string]grpc.ServiceInfo{},
 		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{}, stoppingCh: make(chan struct{}),

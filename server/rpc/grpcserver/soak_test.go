@@ -84,7 +84,9 @@ func TestClumsyClients(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		if u := c.usageNow(); u.handlersRunningAfterReset+u.incompleteRequestCount+u.requestBytes+u.unreadResponseBytes+u.unbudgetedResponseBytes+u.largeWindowStreamCount+len(u.streamsAwaitingAdmission)+len(u.streamsAwaitingWindowUpdate) != 0 {
+		if u := c.usageNow(); u.handlersRunningAfterReset+u.incompleteRequestCount+u.requestBytes+
+			u.unbudgetedResponseBytes+u.largeWindowStreamCount+
+			len(u.streamsAwaitingAdmission)+len(u.streamsAwaitingWindowUpdate) != 0 {
 			t.Errorf("a connection without calls uses %+v", u)
 		}
 	}

@@ -88,8 +88,8 @@ type stream struct {
 	// lastSendProgressOffset is used to detect a client that has stopped reading. It is the time, as an
 	// offset from conn.createdAt, at which unsentData was queued or last partly sent.
 	lastSendProgressOffset time.Duration
-	// hasUnbudgetedResponse is set if no memory was reserved for the response in the response memory budget,
-	// so that it counts toward connResourceUsage.unbudgetedResponseBytes instead.
+	// hasUnbudgetedResponse is set if the RPC has finished and its unsent data counts toward
+	// connResourceUsage.unbudgetedResponseBytes.
 	hasUnbudgetedResponse bool
 }
 
@@ -140,12 +140,13 @@ func (x *stream) run() {
 	x.sendUnaryResponse(response, err, true)
 }
 
-// finalMessage is the last response message of an RPC. At most one of its fields is set. The caller keeps
+// finalMessage is the last response message of an RPC. At most one of its buffers is set. The caller keeps
 // ownership of borrowedBytes, so the stream copies them. The stream takes ownership of ownedBuffers and frees
 // them.
 type finalMessage struct {
 	borrowedBytes []byte
 	ownedBuffers  mem.BufferSlice
+	isBudgeted    bool // see BudgetedResponse
 }
 
 // responseBufferPool provides the buffers for small responses.
@@ -170,7 +171,7 @@ func (x *stream) sendUnaryResponse(response any, err error, mayBlock bool) {
 	if err == nil {
 		data, err = x.encodeMessage(response)
 	}
-	x.endRPC(finalMessage{ownedBuffers: data}, err, mayBlock)
+	x.endRPC(finalMessage{ownedBuffers: data, isBudgeted: x.isBudgeted(response)}, err, mayBlock)
 }
 
 // decodeRequest decodes the message of a unary RPC. It returns the same errors as grpc.Server.
@@ -236,8 +237,9 @@ func (x *stream) endRPCLocked(m finalMessage, st *status.Status) {
 		x.queueMessageCopy(m.borrowedBytes)
 	}
 	x.finalStatus = st
-	if x.unsentBytes > 0 {
-		x.trackUnreadResponse()
+	if x.unsentBytes > 0 && !m.isBudgeted {
+		x.hasUnbudgetedResponse = true
+		x.conn.addUnbudgetedResponseBytes(x.unsentBytes)
 	}
 	x.sendUnsentData()
 }
@@ -369,8 +371,8 @@ func (x *stream) sendUnsentData() {
 func (x *stream) dequeueUnsentData(out []byte, n int) []byte {
 	x.unsentBytes -= n
 	x.lastSendProgressOffset = time.Since(x.conn.createdAt)
-	if x.finalStatus != nil {
-		x.subtractUnreadResponseBytes(n)
+	if x.hasUnbudgetedResponse {
+		x.conn.addUnbudgetedResponseBytes(-n)
 	}
 	for n > 0 {
 		b := x.unsentData[0].ReadOnlyData()[x.unsentOffset:]
@@ -424,8 +426,8 @@ func (x *stream) closeWithoutSending() {
 	c := x.conn
 	x.closed = true
 	x.stopAwaitingRequest()
-	if x.finalStatus != nil {
-		x.subtractUnreadResponseBytes(x.unsentBytes)
+	if x.hasUnbudgetedResponse {
+		c.addUnbudgetedResponseBytes(-x.unsentBytes)
 	}
 	if len(x.unsentData) > 0 {
 		x.unsentData.Free()

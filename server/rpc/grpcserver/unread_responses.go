@@ -8,14 +8,16 @@ import (
 	"golang.org/x/net/http2"
 )
 
-const (
-	// maxSmallResponseBytes is the size of the largest response that is exempt from the response memory
-	// budget.
-	maxSmallResponseBytes = 16<<10 + messagePrefixBytes
-	// unbudgetedBytesAllowedPerConn is how many bytes of small responses a client may always leave unread on
-	// a connection, even if the server-wide limit Options.MaxUnbudgetedResponseBytes is exceeded.
-	unbudgetedBytesAllowedPerConn = 64 << 10
-)
+// unbudgetedBytesAllowedPerConn is how many bytes of unbudgeted responses a client may always leave unread on
+// a connection, even if the server-wide limit Options.MaxUnbudgetedResponseBytes is exceeded.
+const unbudgetedBytesAllowedPerConn = 64 << 10
+
+// BudgetedResponse is an optional interface for the response to a unary RPC.
+type BudgetedResponse interface {
+	// IsWithinBudget reports whether the response memory budget has admitted the response and counts it until it
+	// is sent. Such a response delays no other RPC in this package, however slowly its client reads.
+	IsWithinBudget() bool
+}
 
 // AbortFunc returns a function that resets the stream of the RPC in ctx and frees its unsent response. The
 // function may be called from any goroutine, even after the RPC has ended.
@@ -42,22 +44,30 @@ func (x *stream) abort() {
 	x.cancelHandler()
 }
 
-// trackUnreadResponse adds the unsent bytes of a finished RPC's response to the connection's total of unread
-// responses, which is limited by maxUnreadResponseBytes.
-func (x *stream) trackUnreadResponse() {
-	x.conn.unreadResponseBytes += x.unsentBytes
-	if x.hasUnbudgetedResponse = x.reqHeader.isPlainHTTP || x.reqHeader.compressor != nil || x.unsentBytes <= maxSmallResponseBytes; x.hasUnbudgetedResponse {
-		x.conn.addUnbudgetedResponseBytes(x.unsentBytes)
-	}
+// isBudgeted reports whether the response memory budget bounds all the memory of a response. It does not count
+// a compressed copy.
+func (x *stream) isBudgeted(response any) bool {
+	r, ok := response.(BudgetedResponse)
+	return ok && x.reqHeader.compressor == nil && r.IsWithinBudget()
 }
 
-// subtractUnreadResponseBytes subtracts n bytes from the connection's count of unread responses, after they were
-// sent or discarded.
-func (x *stream) subtractUnreadResponseBytes(n int) {
-	x.conn.unreadResponseBytes -= n
-	if x.hasUnbudgetedResponse {
-		x.conn.addUnbudgetedResponseBytes(-n)
+// exceedsUnbudgetedResponseLimit reports whether the connection must start no RPC because of its unread responses.
+// The largest is not counted, so that a single large response blocks nothing.
+func (c *conn) exceedsUnbudgetedResponseLimit() bool {
+	if c.unbudgetedResponseBytes <= unbudgetedBytesAllowedPerConn ||
+		c.server.unbudgetedResponseBytes.Load() <= c.server.opts.MaxUnbudgetedResponseBytes {
+		return false
 	}
+	largest := 0
+	for _, x := range c.sendBlockedStreams {
+		if x.hasUnbudgetedResponse {
+			largest = max(largest, x.unsentBytes)
+		}
+		if c.unbudgetedResponseBytes-largest <= unbudgetedBytesAllowedPerConn {
+			return false
+		}
+	}
+	return true
 }
 
 func (c *conn) addUnbudgetedResponseBytes(n int) {

@@ -9,7 +9,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/net/http2"
-	"google.golang.org/grpc/test/bufconn"
 )
 
 // An RPC is reset if its client stops reading the response. A slow client is not affected, and neither are
@@ -24,23 +23,13 @@ func testSendTimeout(t *testing.T, slow bool) {
 	const size, window, part, limit = 48 << 10, 1 << 10, 16 << 10, 3 * time.Second
 	o := options()
 	o.SendTimeout = limit
-	r := &testServer{server: NewServer(o)}
-	registerEcho(r, newEcho())
-	l := bufconn.Listen(1 << 20)   // with real sockets, the test's clock would not advance
-	go func() { _ = r.Serve(l) }() // Serve returns when Stop is called
-	defer r.Stop()
-	nc, err := l.Dial()
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := newRawClient(t, nc, http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
+	w, c := dialInBubble(t, o, http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
 	w.headers(1, false)
 	b := request(t, &pb.PutRequest{Value: make([]byte, size)})
 	for ; len(b) > initialMaxFrameBytes; b = b[initialMaxFrameBytes:] {
 		w.must(w.WriteData(1, false, b[:initialMaxFrameBytes]))
 	}
 	w.must(w.WriteData(1, true, b))
-	c := r.onlyConn(t)
 	eventually(t, "the answer waits", func() bool { return c.unsentBytes() > 0 })
 	for left := size; slow && left > 0; left -= part {
 		time.Sleep(limit * 2 / 5) // each pause is below the send timeout, but together they exceed it
