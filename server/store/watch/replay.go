@@ -263,9 +263,12 @@ func (s *Stream) cancelCompactedWatchers(st *replayStep, send func(Response) err
 	for _, w := range st.watchers {
 		if w.nextRev == st.fromRev && w.state == stateUnsynced {
 			h.removeWatcher(w)
-			w.state = stateCompacted
+			s.compactedIDs = append(s.compactedIDs, w.id)
 			ended = append(ended, w)
 		}
+	}
+	if excess := len(s.compactedIDs) - maxCompactedIDs; excess > 0 {
+		s.compactedIDs = slices.Clone(s.compactedIDs[excess:])
 	}
 	compact, rev := st.historySource.CompactRev(), h.publishedRev
 	h.mu.Unlock()

@@ -189,7 +189,9 @@ func (s *Stream) sendOutboxItem(items []outboxItem, at int, send func(Response) 
 		r.Canceled = it.createErr != nil
 	case cancelResponseItem:
 		r.Canceled = true
-		it.watcher.isDropped = true // no events may follow the cancel response, even from a running history read
+		if it.watcher != nil { // it is nil if a compaction has already canceled the watcher
+			it.watcher.isDropped = true // no events may follow the cancel response, even from a running history read
+		}
 	}
 	return send(r)
 }

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -83,6 +84,10 @@ type CreateRequest struct {
 // are queued in a stream. At the limit, further client requests on the stream block.
 const maxQueuedControlResponses = 128
 
+// maxCompactedIDs limits Stream.compactedIDs, because no watcher limit covers them and some clients never
+// cancel them. The oldest ID is released first.
+const maxCompactedIDs = 1024
+
 type outboxItemKind uint8
 
 const (
@@ -114,9 +119,11 @@ type outboxItem struct {
 // calls CreateWatcher, CancelWatcher and RequestProgress; the goroutine that writes responses calls Run.
 type Stream struct {
 	hub *Hub
-	// watchersByID holds the stream's watchers. A watcher that was canceled by compaction stays in the map
-	// until the client cancels it too. watchersByID and nextWatchID are guarded by Hub.mu.
-	watchersByID   map[int64]*watcher
+	// watchersByID holds the stream's watchers. It is guarded by Hub.mu, as are compactedIDs and nextWatchID.
+	watchersByID map[int64]*watcher
+	// compactedIDs lists the watchers that a compaction has canceled, oldest first. As in etcd, their IDs stay
+	// in use until the client cancels them too.
+	compactedIDs   []int64
 	nextWatchID    int64
 	sentEventCount atomic.Uint64
 	// liveBufferEventCount and liveBufferBytes measure the newly published events that are buffered for the
@@ -243,15 +250,20 @@ func (s *Stream) assignWatchID(w *watcher) error {
 		return ErrEmptyRange
 	}
 	if w.id == AutoWatchID {
-		for s.watchersByID[s.nextWatchID] != nil {
+		for s.isIDInUse(s.nextWatchID) {
 			s.nextWatchID++
 		}
 		w.id = s.nextWatchID
 		s.nextWatchID++
-	} else if s.watchersByID[w.id] != nil {
+	} else if s.isIDInUse(w.id) {
 		return ErrDuplicateID
 	}
 	return nil
+}
+
+// isIDInUse reports whether a new watcher may not have this ID. The caller must hold Hub.mu.
+func (s *Stream) isIDInUse(id int64) bool {
+	return s.watchersByID[id] != nil || slices.Contains(s.compactedIDs, id)
 }
 
 // RejectCreateRequest queues a create response that reports reason. The RPC layer calls it instead of
@@ -283,13 +295,15 @@ func (s *Stream) CancelWatcher(ctx context.Context, id int64) error {
 		return ErrClosed
 	}
 	w := s.watchersByID[id]
-	if w == nil {
+	if w != nil {
+		h.removeWatcher(w)
+	} else if i := slices.Index(s.compactedIDs, id); i >= 0 {
+		s.compactedIDs = slices.Delete(s.compactedIDs, i, i+1)
+	} else {
 		return nil
 	}
-	delete(s.watchersByID, id)
-	h.stats.WatcherCount--
-	h.removeWatcher(w)
-	s.enqueueControlResponse(outboxItem{kind: cancelResponseItem, watchID: id, rev: max(h.publishedRev, h.historySource.Rev()), watcher: w})
+	rev := max(h.publishedRev, h.historySource.Rev())
+	s.enqueueControlResponse(outboxItem{kind: cancelResponseItem, watchID: id, rev: rev, watcher: w})
 	return nil
 }
 
@@ -301,14 +315,14 @@ func (s *Stream) DropWatcher(w *watcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.watchersByID[w.id] == w {
-		delete(s.watchersByID, w.id)
-		h.stats.WatcherCount--
 		h.removeWatcher(w)
 	}
 }
 
-// removeWatcher stops event delivery to a watcher. The caller must hold h.mu.
+// removeWatcher removes a watcher from its stream and stops its events. The caller must hold h.mu.
 func (h *Hub) removeWatcher(w *watcher) {
+	delete(w.stream.watchersByID, w.id)
+	h.stats.WatcherCount--
 	switch w.state {
 	case stateSynced:
 		h.watcherIndex.remove(w)
@@ -333,7 +347,7 @@ func (s *Stream) RequestProgress(ctx context.Context) error {
 		return ErrClosed
 	}
 	rev := max(h.publishedRev, h.historySource.Rev())
-	if len(s.watchersByID) == 0 {
+	if len(s.watchersByID)+len(s.compactedIDs) == 0 {
 		return nil
 	}
 	for _, w := range s.watchersByID {
@@ -356,8 +370,6 @@ func (s *Stream) Close() {
 		for _, w := range s.watchersByID {
 			h.removeWatcher(w)
 		}
-		h.stats.WatcherCount -= len(s.watchersByID)
-		clear(s.watchersByID)
 		s.dropOutbox()
 		delete(h.streams, s)
 		delete(h.progressRevByStream, s)

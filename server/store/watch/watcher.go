@@ -14,10 +14,7 @@ type watcherState uint8
 const (
 	stateSynced   watcherState = iota // the watcher receives events as they are published
 	stateUnsynced                     // the watcher is catching up by reading history
-	// stateCompacted means that the revision that the watcher needs next has been compacted. The watcher gets
-	// no more events, but keeps its ID until the client cancels it.
-	stateCompacted
-	stateCanceled // the watcher was canceled, or its stream was closed
+	stateCanceled                     // the client or a compaction canceled the watcher, or its stream was closed
 )
 
 // watcher is one watch on a stream, for a single key or a key range.
