@@ -8,15 +8,46 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// serveMemberList returns the membership to a member that wants to join or whose data directory is empty. The
-// response is up to date if there is a leader; otherwise it is this member's local view.
+// serveMemberList serves peer.PathMembers. Members of all releases expect peer.ClusterInfo there, and tools
+// that were written for etcd expect etcd's format.
 func (n *Node) serveMemberList(w http.ResponseWriter, r *http.Request) {
-	a := n.firstGroupDriver.AdmissionResponse(r.Context())
-	status := n.firstGroupDriver.Status()
 	if n.firstGroupDriver.Machine().ClusterID() == 0 {
 		http.Error(w, "this member is still joining and does not know the membership yet", http.StatusServiceUnavailable)
 		return
 	}
+	if peer.IsFromMember(r) {
+		n.serveClusterInfo(w, r)
+	} else {
+		n.serveEtcdMemberList(w)
+	}
+}
+
+// etcdMember is an element of the JSON array that etcd serves at /members.
+type etcdMember struct {
+	ID         uint64   `json:"id"`
+	PeerURLs   []string `json:"peerURLs"`
+	IsLearner  bool     `json:"isLearner,omitempty"`
+	Name       string   `json:"name,omitempty"`
+	ClientURLs []string `json:"clientURLs,omitempty"`
+}
+
+// serveEtcdMemberList returns this member's local view of the membership, as etcd does.
+func (n *Node) serveEtcdMemberList(w http.ResponseWriter) {
+	machine, members := n.firstGroupDriver.Machine(), []etcdMember{}
+	for _, m := range machine.Members() {
+		members = append(members, etcdMember{
+			ID: m.ID, PeerURLs: m.PeerURLs, IsLearner: m.Learner, Name: m.Name, ClientURLs: m.ClientURLs,
+		})
+	}
+	w.Header().Set("X-Etcd-Cluster-ID", strconv.FormatUint(machine.ClusterID(), 16))
+	n.writeMemberList(w, members)
+}
+
+// serveClusterInfo returns the membership to a member that wants to join or whose data directory is empty. The
+// response is up to date if there is a leader; otherwise it is this member's local view.
+func (n *Node) serveClusterInfo(w http.ResponseWriter, r *http.Request) {
+	a := n.firstGroupDriver.AdmissionResponse(r.Context())
+	status := n.firstGroupDriver.Status()
 	if !n.firstGroupDriver.HasReplayedWAL() {
 		// Until it has replayed its WAL, this member could wrongly report that the requester has never
 		// started.
@@ -37,8 +68,12 @@ func (n *Node) serveMemberList(w http.ResponseWriter, r *http.Request) {
 			HasStarted: m.Name != "" || n.seenPeers.has(m.ID),
 		})
 	}
+	n.writeMemberList(w, info)
+}
+
+func (n *Node) writeMemberList(w http.ResponseWriter, list any) {
 	w.Header().Set("Content-Type", "application/json")
-	if err := json.NewEncoder(w).Encode(info); err != nil {
+	if err := json.NewEncoder(w).Encode(list); err != nil {
 		n.cfg.Logger.Debug("failed to send the member list", "error", err)
 	}
 }

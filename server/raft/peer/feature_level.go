@@ -21,16 +21,15 @@ func setFeatureLevelHeader(r *http.Request) {
 	r.Header.Set(headerFeatureLevel, strconv.FormatUint(uint64(state.MaxSupportedFeatureLevel), 10))
 }
 
+// IsFromMember reports whether a request to the peer port comes from a member, not from a tool such as curl.
+// The first MetaStore release sends no feature level header, so only Go's default User-Agent identifies it.
+func IsFromMember(r *http.Request) bool {
+	return r.Header.Get(headerFeatureLevel) != "" || strings.HasPrefix(r.UserAgent(), "Go-http-client/")
+}
+
 // RejectIfVersionTooOld rejects the request of a member that does not support the cluster's feature level,
 // and reports whether it did.
-//
-// Tools such as curl may list the members at any feature level. They send no feature level header, and
-// neither does the first MetaStore release, so only Go's default User-Agent identifies a request from that
-// release.
 func RejectIfVersionTooOld(w http.ResponseWriter, r *http.Request, clusterLevel state.FeatureLevel) bool {
-	if r.URL.Path == PathMembers && !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
-		return false
-	}
 	supported, err := strconv.ParseUint(r.Header.Get(headerFeatureLevel), 10, 32)
 	if err != nil {
 		supported = uint64(state.FeatureLevelInitial)

@@ -23,7 +23,7 @@ const (
 	pathRaftStream = "/metastore/v1/raft"
 	pathSnapshot   = "/metastore/v1/snapshot"
 	pathPeerCall   = "/metastore/v1/call/"
-	// PathMembers serves the member list to joining members.
+	// PathMembers serves ClusterInfo to members, and etcd's member list to other clients; see IsFromMember.
 	PathMembers = "/members"
 
 	headerClusterID    = "X-Metastore-Cluster"

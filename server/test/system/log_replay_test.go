@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -49,7 +50,7 @@ func TestNoStaleMemberListAfterRestart(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		req.Header.Set("User-Agent", "curl/8") // Go's default would be mistaken for a member of the first release.
+		req.Header.Set("X-Metastore-Level", fmt.Sprint(uint32(state.MaxSupportedFeatureLevel))) // as a member does
 		r, err := client.Do(req)
 		if err != nil {
 			return err
