@@ -67,7 +67,8 @@ func printCheckReport(out io.Writer, r *check.Report) error {
 	line("incarnations", "%d", r.MemberStartCount)
 	if r.Bootstrapped {
 		line("members", "%d", r.MemberCount)
-		line("log", "entries %d to %d, commit index at least %d, segments %d", r.FirstIndex, r.LastIndex, r.CommitIndex, r.WALSegmentCount)
+		line("log", "entries %d to %d, commit index at least %d, segments %d, last term %d",
+			r.FirstIndex, r.LastIndex, r.CommitIndex, r.WALSegmentCount, r.LastTerm)
 		line("applied", "index %d, term %d, flushed index %d", r.AppliedIndex, r.AppliedTerm, r.FlushedIndex)
 		line("revision", "%d", r.Revision)
 		line("compacted", "%s", formatCompactRevision(r.CompactRevision))
@@ -77,8 +78,9 @@ func printCheckReport(out io.Writer, r *check.Report) error {
 		line("hash", "%d at revision %d", r.KVHash, r.HashRevision)
 	}
 	for _, g := range r.OtherRaftGroups {
-		line(fmt.Sprint("group ", g.ID), "entries %d to %d, commit index at least %d; applied index %d, term %d, flushed index %d",
-			g.FirstIndex, g.LastIndex, g.CommitIndex, g.AppliedIndex, g.AppliedTerm, g.FlushedIndex)
+		line(fmt.Sprint("group ", g.ID),
+			"entries %d to %d, commit index at least %d, last term %d; applied index %d, term %d, flushed index %d",
+			g.FirstIndex, g.LastIndex, g.CommitIndex, g.LastTerm, g.AppliedIndex, g.AppliedTerm, g.FlushedIndex)
 	}
 	for _, k := range r.Keyspaces {
 		if k.ImportInProgress {

@@ -121,7 +121,11 @@ func TestCheckPrints(t *testing.T) {
 	if code != 0 || errOut != "" {
 		t.Fatalf("code %d: %s", code, errOut)
 	}
-	for _, want := range []string{"engine: ", m.Engine + "\n", "cluster ID: ", "member ID: ", "incarnations: ", "applied: ", "revision: ", "compacted: ", "keys: ", "leases: ", "hash: ", " at revision 2\n", "keyspace tenant: ", "no corruption found\n"} {
+	for _, want := range []string{
+		"engine: ", m.Engine + "\n", "cluster ID: ", "member ID: ", "incarnations: ", ", last term 2\n", "applied: ",
+		"revision: ", "compacted: ", "keys: ", "leases: ", "hash: ", " at revision 2\n", "keyspace tenant: ",
+		"no corruption found\n",
+	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in:\n%s", want, out)
 		}

@@ -238,6 +238,9 @@ type Log struct {
 	FlushedIndex uint64 `json:"flushedIndex"`
 	AppliedIndex uint64 `json:"appliedIndex"`
 	AppliedTerm  uint64 `json:"appliedTerm"`
+	// LastTerm is the term of the entry at LastIndex. Of two logs, the one with the higher LastTerm is more up
+	// to date, and LastIndex only breaks a tie (section 3.6.1 of the Raft thesis).
+	LastTerm uint64 `json:"lastTerm"`
 }
 
 // replayCommittedEntries applies the entries that startup would apply without contacting other members: those
@@ -248,6 +251,9 @@ func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err er
 		return r, err
 	}
 	r.FirstIndex, r.LastIndex, r.CommitIndex = log.FirstIndex(), log.LastIndex(), log.HardState().GetCommit()
+	if r.LastTerm, err = log.Term(r.LastIndex); err != nil {
+		return r, fmt.Errorf("read the term of entry %d: %w", r.LastIndex, err)
+	}
 	r.FlushedIndex, _ = m.AppliedIndexAndTerm()
 	last := r.CommitIndex
 	if len(m.ConfState().Voters) == 1 {
