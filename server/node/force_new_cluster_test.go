@@ -89,6 +89,67 @@ func votersOf(t *testing.T, d *memdisk.FS, word string) (all [][]uint64) {
 	return all
 }
 
+// expectRevisions starts a member like votersOf, and checks the revision of the default keyspace and of all
+// keyspaces in other groups. It returns the number of those keyspaces.
+func expectRevisions(t *testing.T, d *memdisk.FS, word string, want int64) (count int) {
+	t.Helper()
+	n := onDisk(t, d, word)
+	if err := n.recoverOrBootstrap(t.Context(), peer.Dialer{}); err != nil {
+		t.Fatal(err)
+	}
+	all := []*state.Keyspace{n.initialStateMachine.Keyspace}
+	for _, i := range n.initialStateMachine.AdditionalGroups() {
+		g, err := n.storage.OpenGroup(i)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, g.Machine().Keyspaces()...)
+	}
+	for _, k := range all {
+		if rev := k.KV().Rev(); rev != want {
+			t.Errorf("keyspace %d is at revision %d, want %d", k.ID(), rev, want)
+		}
+	}
+	if err := n.storage.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return len(all) - 1
+}
+
+// The power fails at each disk operation of a start that forces a new cluster, and the member is forced again.
+func TestSoakForceBumpsRevisionsOnceDespitePowerFailures(t *testing.T) {
+	t.Parallel()
+	self := state.Member{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}
+	joined := state.Entry{Index: 3, Term: 1, MemberChange: &state.MemberChange{Kind: state.AddVoter, Member: self}}
+	groups := state.Entry{Index: 2, Term: 1, Commands: []state.Command{
+		state.NewAddGroupCommand(2), state.NewCreateKeyspaceInGroupCommand(2, "a", state.KeyspaceSettings{}, false),
+	}}
+	for name, c := range map[string]struct {
+		base      *memdisk.FS
+		keyspaces int
+	}{
+		"one group":            {stored(t, []uint64{1, 2, 3}), 0},
+		"two groups":           {stored(t, []uint64{1, 2, 3}, groups), 1},
+		"a group without data": {stored(t, []uint64{2, 3}, groups, joined), 1},
+	} {
+		for operations, done := 0, false; !done; operations++ {
+			d := c.base.Clone(uint64(operations))
+			n := onDisk(t, d, "word")
+			d.CrashAfterOperations(operations)
+			err := n.recoverOrBootstrap(t.Context(), peer.Dialer{})
+			if done = err == nil; !done && !errors.Is(err, memdisk.ErrCrashed) {
+				t.Fatal(err)
+			}
+			_ = n.storage.Close() // Close is expected to fail after the simulated power failure.
+			d.Crash()
+			got := expectRevisions(t, d, "again", 1+state.ForcedClusterRevisionBump)
+			if got != c.keyspaces || t.Failed() {
+				t.Fatalf("%s, after %d operations: %d keyspaces", name, operations, got)
+			}
+		}
+	}
+}
+
 // TestForceSurvivesPowerFailures cuts the power at each disk operation of a start that forces a new cluster.
 // After a restart without the flag, either all groups have the old members or all have only this member.
 func TestForceSurvivesPowerFailures(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/node/exit"
@@ -18,7 +19,7 @@ import (
 // its log is treated as committed, whether or not it was replicated. The other members are removed
 // permanently and the logs are reset. This member may have received more of one group's log than of
 // another's, and no peer can supply the missing entries afterwards, so the groups are first made consistent
-// with each other.
+// with each other. Each group that loses a voter bumps its revisions; see state.Machine.RemoveOtherMembers.
 //
 // After a crash, each group has either its old membership or only this member. With several groups there can
 // be a mix of both, so the MARKER file records beforehand that the next start must finish the operation.
@@ -52,7 +53,7 @@ func (s *Storage) ForceNewCluster() (err error) {
 			return fmt.Errorf("group %d: %w", i.ID, err)
 		}
 		machines = append(machines, g.initialStateMachine)
-		if err := s.replayGroupLogForForceNewCluster(g.initialStateMachine, cluster, self); err != nil {
+		if err := s.replayGroupLogForForceNewCluster(g.initialStateMachine, self); err != nil {
 			return fmt.Errorf("group %d: %w", i.ID, err)
 		}
 	}
@@ -62,10 +63,15 @@ func (s *Storage) ForceNewCluster() (err error) {
 		if err := s.DataDir.WriteMetadata(marker); err != nil {
 			return err
 		}
+		if err := s.bootstrapMissingGroups(machines[0], machines[1:], cluster); err != nil {
+			return err
+		}
 		if err := s.reconcileKeyspaceCatalog(machines[0], machines[1:]); err != nil {
 			return err
 		}
 	}
+	// The first group must come first. It holds the result of the reconciliation, which compares revisions and
+	// so cannot be repeated once only some groups have bumped theirs.
 	for _, m := range machines {
 		if err := s.forceSingleMemberGroup(m, self); err != nil {
 			return fmt.Errorf("group %d: %w", m.Group(), err)
@@ -83,16 +89,42 @@ func replayAllWALEntries(all *wal.Log, m *state.Machine) error {
 // replayGroupLogForForceNewCluster applies all local log entries of a Raft group other than the first, and checks that
 // this member still belongs to the group. It does not remove members yet, so that a failure in any group
 // leaves the membership of all groups unchanged.
-func (s *Storage) replayGroupLogForForceNewCluster(m *state.Machine, cluster, self uint64) error {
+func (s *Storage) replayGroupLogForForceNewCluster(m *state.Machine, self uint64) error {
 	if index, _ := m.AppliedIndexAndTerm(); index == 0 {
-		s.opts.Config.Logger.Error("this member never received the data of a Raft group; that group's keyspaces will start empty", "group", m.Group())
-		return m.Bootstrap(cluster, []state.Member{{ID: self}})
+		return nil // see bootstrapMissingGroups
 	}
 	if err := replayAllWALEntries(s.WAL, m); err != nil {
 		return err
 	}
 	if m.IsMemberRemoved(self) {
 		return exit.Errorf(exit.MemberRemoved, "--force-new-cluster: member %x was removed from group %d; use another member", self, m.Group())
+	}
+	return nil
+}
+
+// bootstrapMissingGroups creates the Raft groups whose data this member never received. They start with all
+// members of the first group, so that removing those bumps the revisions as in any other group.
+func (s *Storage) bootstrapMissingGroups(first *state.Machine, others []*state.Machine, cluster uint64) error {
+	var members []state.Member
+	for _, m := range first.Members() {
+		members = append(members, state.Member{ID: m.ID})
+	}
+	for _, m := range others {
+		if index, _ := m.AppliedIndexAndTerm(); index != 0 {
+			continue
+		}
+		s.opts.Config.Logger.Error("this member never received the data of a Raft group; "+
+			"that group's keyspaces will start empty", "group", m.Group())
+		// Write a term first, because recovery rejects a state machine whose log is empty.
+		if log := replica.GroupLog(s.WAL, m.Group()); raft.IsEmptyHardState(log.HardState()) {
+			hard := &raftpb.HardState{Term: new(state.BootstrapEntry.Term)}
+			if err := s.WAL.Append([]wal.Write{{GroupID: log.ID(), HardState: hard}}); err != nil {
+				return fmt.Errorf("group %d: %w", m.Group(), err)
+			}
+		}
+		if err := m.Bootstrap(cluster, members); err != nil {
+			return fmt.Errorf("group %d: %w", m.Group(), err)
+		}
 	}
 	return nil
 }
@@ -161,7 +193,8 @@ func raiseFeatureLevel(m *state.Machine) error {
 
 // forceSingleMemberGroup makes this member the only member of a group.
 func (s *Storage) forceSingleMemberGroup(m *state.Machine, self uint64) error {
-	if err := removeOtherMembers(m, self); err != nil {
+	bumped, err := m.RemoveOtherMembers(self)
+	if err != nil {
 		return err
 	}
 	if _, err := m.Flush(); err != nil {
@@ -170,50 +203,11 @@ func (s *Storage) forceSingleMemberGroup(m *state.Machine, self uint64) error {
 	log := replica.GroupLog(s.WAL, m.Group())
 	index, term := m.AppliedIndexAndTerm()
 	hard := log.HardState()
-	if hard == nil { // This member has never participated in this Raft group.
-		hard = &raftpb.HardState{Term: &term}
-	}
 	hard.Commit = &index
 	if err := s.WAL.Append([]wal.Write{{GroupID: log.ID(), ResetTo: &wal.Position{Index: index, Term: term}, HardState: hard}}); err != nil {
 		return err
 	}
-	s.opts.Config.Logger.Warn("forced a new cluster with this member as its only member", "member", fmt.Sprintf("%x", self), "group", m.Group(), "index", index)
-	return nil
-}
-
-// removeOtherMembers removes all other members from a group by applying membership changes as if they were
-// committed.
-func removeOtherMembers(m *state.Machine, self uint64) error {
-	index, term := m.AppliedIndexAndTerm()
-	var entries []state.Entry
-	change := func(kind state.MemberChangeKind, id uint64) {
-		index++
-		entries = append(entries, state.Entry{Index: index, Term: term, MemberChange: &state.MemberChange{Kind: kind, Member: state.Member{ID: id}}})
-	}
-	if m.IsLearner(self) {
-		change(state.PromoteLearner, self)
-	}
-	members := m.ConfState() // Use this group's own membership; m.Members() returns the first group's.
-	for _, id := range append(members.Voters, members.Learners...) {
-		if id == self {
-			continue
-		}
-		if len(m.AdditionalGroups()) > 0 {
-			// In a cluster with several Raft groups, the state machine removes a member only after it has
-			// been marked as leaving.
-			index++
-			entries = append(entries, state.Entry{Index: index, Term: term, Commands: []state.Command{state.NewMemberLeaveCommand(id)}})
-		}
-		change(state.RemoveMember, id)
-	}
-	out, err := m.Apply(entries)
-	if err != nil {
-		return err
-	}
-	for i, e := range out.EntryResults {
-		if e.MemberChangeResult.Err != nil {
-			return fmt.Errorf("%s %x: %w", entries[i].MemberChange.Kind, entries[i].MemberChange.Member.ID, e.MemberChangeResult.Err)
-		}
-	}
+	s.opts.Config.Logger.Warn("forced a new cluster with this member as its only member",
+		"member", fmt.Sprintf("%x", self), "group", m.Group(), "index", index, "revisions-bumped", bumped)
 	return nil
 }

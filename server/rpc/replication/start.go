@@ -125,8 +125,11 @@ func (m *Manager) start(ctx context.Context, k keyspace, src *source, o startOpt
 		case r.Phase == state.PhaseLoading:
 			next.Phase = state.PhaseLoading // the old data is already gone
 		case info.PromotedWith != 0 && slices.Contains(r.Fences, info.PromotedWith):
-			// The source took over from this keyspace and has all of its revisions, so no snapshot is needed.
-			next.Phase, next.Cancelable, next.Promotion, next.Fences = state.PhaseFollowing, false, nil, nil
+			// The source took over from this keyspace and has all of its data. No snapshot is needed, unless a
+			// forced new cluster has since bumped this keyspace's revision.
+			if rev <= info.Revision {
+				next.Phase, next.Cancelable, next.Promotion, next.Fences = state.PhaseFollowing, false, nil, nil
+			}
 		case !discard:
 			err = checkUnused(k.Keyspace(), rev)
 		}

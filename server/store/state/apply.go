@@ -296,6 +296,11 @@ func (a *applier) applierForKeyspace(id KeyspaceID) *applier {
 	if k == nil || k.KV() == nil { // the keyspace is unknown, still importing, or stored in another Raft group
 		return nil
 	}
+	return a.applierFor(k)
+}
+
+// applierFor returns the applier for a non-default keyspace that has a key store.
+func (a *applier) applierFor(k *Keyspace) *applier {
 	if i := k.applierIndex; i < len(a.keyspaceAppliers) && a.keyspaceAppliers[i].keyspace == k {
 		return a.keyspaceAppliers[i]
 	}
@@ -311,6 +316,11 @@ func (a *applier) applyEntry(e Entry) (EntryResult, error) {
 	a.entryIndex, a.entryTerm, a.importedKeyspaceIDs, a.responseReadTracker.noClientWaiting = e.Index, e.Term, a.importedKeyspaceIDs[:0], e.NoClientWaiting
 	if e.MemberChange != nil {
 		r.MemberChangeResult = a.applyMemberChange(*e.MemberChange)
+	}
+	if e.bumpsRevisions && r.MemberChangeResult.Applied {
+		if err := a.bumpAllRevisions(); err != nil {
+			return EntryResult{}, err
+		}
 	}
 	if len(e.Commands) > 0 {
 		r.CommandResults = make([]CommandResult, len(e.Commands))

@@ -117,7 +117,8 @@ func putRestoredKeyspaces(b *engine.Batch, g GroupID, all []RestoredKeyspace) (l
 }
 
 // preRestoreMaxRevRowName is the key of the metadata row that stores the highest revision that clients may
-// have seen before the cluster was restored from a backup. New keyspaces start at a higher revision.
+// have seen before the cluster was restored from a backup, or a new cluster was forced. New keyspaces start at a
+// higher revision.
 //
 // The value is a format version (1 B) and the revision (8 B). Older versions ignore the row, so it may exist
 // at any feature level, but the result of a command must not depend on it.

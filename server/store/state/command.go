@@ -147,6 +147,8 @@ type Entry struct {
 	// NoClientWaiting is set if no client of this member waits for the results. Commands then skip the reads that
 	// only their responses need.
 	NoClientWaiting bool
+	// bumpsRevisions is set only by RemoveOtherMembers, whose entries are in no Raft log.
+	bumpsRevisions bool
 }
 
 // EntryResult is the outcome of one entry. CommandResults[i] belongs to Commands[i].

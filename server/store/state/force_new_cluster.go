@@ -84,8 +84,24 @@ func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 		if err := o.lowerMinPlacementIndex(index); err != nil {
 			return err
 		}
+		if err := o.applyWithoutRaft(m.commandsForMissedPlacements(o)); err != nil {
+			return fmt.Errorf("create the keyspaces that are missing from group %d: %w", o.group, err)
+		}
 	}
 	return nil
+}
+
+// commandsForMissedPlacements returns the commands that create the keyspaces of m's catalog that another Raft
+// group should store but lacks. That group's leader would create them too, but only after RemoveOtherMembers has
+// bumped the revisions.
+func (m *Machine) commandsForMissedPlacements(o *Machine) (commands []Command) {
+	at, _ := m.AppliedIndexAndTerm()
+	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeletedKeyspaces()) {
+		if k.Info().Group == o.group && o.keyspacesByID[k.id] == nil && o.softDeletedByID[k.id] == nil {
+			commands = append(commands, NewPlaceKeyspaceCommand(at, k.Info()))
+		}
+	}
+	return commands
 }
 
 // restartSoftDeleteRetention restarts the retention period of a soft-deleted keyspace. There is no Raft
@@ -139,7 +155,12 @@ func (m *Machine) commandsForMissedImports(others []*Machine) (commands []Comman
 			commands = append(commands, NewFinishImportCommand(k.id))
 		case source != nil && source != k: // k is the target of a move or a restore
 			sourceGroup := m.machineHostingKeyspace(source, others)
-			if sourceGroup == nil || sourceGroup == m && targetGroup == m || sourceGroup.wasMoveAborted(source.id, targetGroup.KeyspaceByID(k.id)) {
+			if sourceGroup == nil || sourceGroup == m && targetGroup == m {
+				continue
+			}
+			if sourceGroup.wasMoveAborted(source.id, targetGroup.KeyspaceByID(k.id)) {
+				// Record the abort now, because the revisions that show it are about to be bumped.
+				commands = append(commands, NewAbortImportCommand(k.id))
 				continue
 			}
 			_, sourceTerm := sourceGroup.AppliedIndexAndTerm()

@@ -64,8 +64,8 @@ type Machine struct {
 	// catalog lists the non-default keyspaces for goroutines that read concurrently with Apply.
 	catalog           keyspaceCatalog
 	minPlacementIndex atomic.Uint64
-	// preRestoreMaxRev is the highest revision that clients may have seen before the cluster was restored, or
-	// 0. It is immutable.
+	// preRestoreMaxRev is the highest revision that clients may have seen before the cluster was restored or
+	// forced, or 0. It does not change while Raft is running.
 	preRestoreMaxRev int64
 	// catalogAppliedIndex is a Raft index at or after the latest creation or deletion of a keyspace.
 	catalogAppliedIndex atomic.Uint64

@@ -106,8 +106,8 @@ func (n deletedKeyspacesByName) oldest() (oldest deletedKeyspaceRecord) {
 }
 
 // PreRestoreMaxRev returns the highest revision that clients may have seen, in any keyspace, before the
-// cluster was restored from a backup. It returns 0 if the cluster was not restored, or was restored without
-// such a revision.
+// cluster was restored from a backup or a new cluster was forced. It returns 0 if neither has bumped the
+// revisions.
 func (m *Machine) PreRestoreMaxRev() int64 { return m.preRestoreMaxRev }
 
 // LastRevOfDeletedKeyspace returns the latest revision of the last keyspace that was deleted under name, or 0 if there was

@@ -9,9 +9,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/test/system/member"
 )
+
+// bumpedRev is the revision of TestForceNewCluster's 50 puts after one bump.
+const bumpedRev = 51 + state.ForcedClusterRevisionBump
 
 // The last surviving member of a cluster forces a new cluster with all its data, which then grows back to
 // three members.
@@ -55,6 +60,12 @@ func TestForceNewCluster(t *testing.T) {
 			if err != nil || r.Count != 50 || r.Kvs[49].Lease != int64(lease.ID) {
 				t.Fatalf("keys %v, %v", r, err)
 			}
+			if r.Header.Revision != bumpedRev {
+				t.Fatalf("revision %d, want %d", r.Header.Revision, bumpedRev)
+			}
+			if w := <-root.Watch(ctx, "k00", clientv3.WithRev(60)); w.CompactRevision != bumpedRev {
+				t.Fatalf("a resumed watch got %+v", w)
+			}
 			if ttl, err := root.TimeToLive(ctx, lease.ID, clientv3.WithAttachedKeys()); err != nil || ttl.TTL <= 0 || len(ttl.Keys) != 50 {
 				t.Fatalf("lease %v, %v", ttl, err)
 			}
@@ -81,6 +92,36 @@ func TestForceNewCluster(t *testing.T) {
 			expectMembersAfterForce(t, self, "two", 1)
 		}
 	})
+}
+
+// A standby follows its source through a forced new cluster. So does a former primary that was forced while fenced,
+// although its revision is then above its source's.
+func TestReplicationSurvivesForcedClusters(t *testing.T) {
+	t.Parallel()
+	engine, ctx := member.StorageEngines()[0], member.ContextWithTimeout(t, 2*time.Minute)
+	east, west := startWithKeyspaces(t, engine, "a"), startWithKeyspaces(t, engine)
+	force := func(m *member.Member) {
+		t.Helper()
+		must(member.Connect(t, m).MemberAdd(ctx, []string{"http://" + freeport.On("127.0.0.1")}))(t)
+		m.Kill()
+		m.StartWithArgs(append(m.Args(), "--force-new-cluster"))
+		must(member.Connect(t, m).MemberList(ctx))(t) // waits until the member serves
+	}
+	writeAndCompare := func(primary *member.Member) {
+		t.Helper()
+		must(member.Connect(t, primary).Put(ctx, "k", "v"))(t)
+		must(connectToKeyspace(t, primary, "a").Put(ctx, "k", "v"))(t)
+		awaitSameContents(t, member.Connect(t, east), member.Connect(t, west))
+		awaitSameContents(t, connectToKeyspace(t, east, "a"), connectToKeyspace(t, west, "a"))
+	}
+	mustReplica(t, west, "Following", "start", sourceFlag(east))
+	force(east)
+	force(west)
+	writeAndCompare(east)
+	mustReplica(t, west, "the source is fenced", "promote")
+	force(east)
+	mustReplica(t, east, "Following", "start", sourceFlag(west))
+	writeAndCompare(west)
 }
 
 func expectMembersAfterForce(t *testing.T, self *member.Member, word string, want int) {
@@ -110,7 +151,7 @@ func regrow(t *testing.T, self, old *member.Member) {
 	}
 	for _, m := range grown {
 		r, err := member.ConnectAs(t, "root", "top", m).Get(member.ContextWithTimeout(t, time.Minute), "k", clientv3.WithPrefix(), clientv3.WithCountOnly())
-		if err != nil || r.Count != 50 {
+		if err != nil || r.Count != 50 || r.Header.Revision != bumpedRev {
 			t.Errorf("%s has %v, %v", m.Name, r, err)
 		}
 	}
