@@ -32,6 +32,23 @@ type KeyspacesSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(d, d.matches('^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?([.][a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*[.][a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))",messageExpression="'keyspaces.domains has %s; must be lower-case DNS names such as stores.example.org'.format([self.filter(d, !d.matches('^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?([.][a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*[.][a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))[0]])"
 	Domains []string `json:"domains,omitempty"`
 
+	// RejectUnknownHosts makes the members reject clients whose host name selects no keyspace, such as those
+	// that send an IP address, instead of serving them the default keyspace. Servers up to 0.3.0 ignore it. A
+	// change causes a rolling restart.
+	//
+	// +optional
+	RejectUnknownHosts bool `json:"rejectUnknownHosts,omitempty"`
+
+	// DefaultHosts are the DNS names or IPv4 addresses under which clients use the default keyspace, besides the
+	// names of the cluster's Service and members. A change causes a rolling restart.
+	//
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:items:MaxLength=180
+	// +kubebuilder:validation:items:Pattern=`^(([*][.])?([a-z0-9-]+[.])*[a-z0-9-]*[a-z][a-z0-9-]*|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9]))$`
+	DefaultHosts []string `json:"defaultHosts,omitempty"`
+
 	// AllowReplicas allows MetaStoreKeyspaces to set spec.replicaOf. Their owners can then make the members
 	// connect to any address, and send it credentials from any Secret in their own namespace.
 	//

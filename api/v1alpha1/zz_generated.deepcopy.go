@@ -605,6 +605,11 @@ func (in *KeyspacesSpec) DeepCopyInto(out *KeyspacesSpec) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.DefaultHosts != nil {
+		in, out := &in.DefaultHosts, &out.DefaultHosts
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.Limits != nil {
 		in, out := &in.Limits, &out.Limits
 		*out = new(KeyspaceLimits)

@@ -68,7 +68,9 @@ func full() *v1alpha1.MetaStoreCluster {
 		NetworkPolicy: &v1alpha1.NetworkPolicySpec{ClientsFrom: []networkingv1.NetworkPolicyPeer{
 			{PodSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}},
 		}},
-		Keyspaces: &v1alpha1.KeyspacesSpec{Domains: []string{"stores.example.org"}},
+		Keyspaces: &v1alpha1.KeyspacesSpec{
+			Domains: []string{"stores.example.org"}, RejectUnknownHosts: true, DefaultHosts: []string{"lb.example.org"},
+		},
 		PodTemplate: &v1alpha1.PodTemplateOverlay{
 			Metadata: &v1alpha1.PodMetadata{Labels: map[string]string{"team": "platform"}, Annotations: map[string]string{"note": "hello"}},
 			Spec: &v1alpha1.PodSpecOverlay{
@@ -147,7 +149,8 @@ func builder(t *testing.T, c *v1alpha1.MetaStoreCluster) Builder {
 	if err != nil {
 		t.Fatalf("derive the tuning of %s: %v", c.Name, err)
 	}
-	return NewBuilder(c, DefaultServerImage, derived).WithKeyspaceDomains(KeyspaceDomains(c, "cluster.local")).WithAdminCA(true)
+	return NewBuilder(c, DefaultServerImage, derived).
+		WithKeyspaceDomains(KeyspaceDomains(c, "cluster.local"), "cluster.local").WithAdminCA(true)
 }
 
 // objects renders everything that the builder builds, as one YAML stream.

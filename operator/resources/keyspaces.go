@@ -4,8 +4,10 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"slices"
+	"strconv"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/version"
 
 	"metastore.io/metastore/api/v1alpha1"
@@ -75,6 +77,23 @@ func UnusableKeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) (out [
 // domainContainsMemberDNSNames reports whether any DNS name of the cluster or its members is inside extraDomain.
 func domainContainsMemberDNSNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain string) bool {
 	return slices.ContainsFunc(memberDNSNames(c, RoleClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+extraDomain) })
+}
+
+// unknownHostEnvVars returns the members' settings for clients whose host name selects no keyspace. They are
+// environment variables because an older server ignores those, but refuses to start with an unknown key in its
+// config file.
+func (b Builder) unknownHostEnvVars() []corev1.EnvVar {
+	k := b.cluster.Spec.Keyspaces
+	if k == nil || len(b.keyspaceDomains) == 0 || !k.RejectUnknownHosts && len(k.DefaultHosts) == 0 {
+		return nil
+	}
+	hosts := append(memberDNSNames(b.cluster, RoleClient, b.clusterDomain), k.DefaultHosts...)
+	peers := "*." + PeerServiceName(b.cluster.Name)
+	hosts = append(hosts, peers, peers+"."+b.cluster.Namespace)
+	return []corev1.EnvVar{
+		{Name: "ETCD_DEFAULT_KEYSPACE_HOSTS", Value: strings.Join(hosts, ",")},
+		{Name: "ETCD_REJECT_UNKNOWN_HOSTS", Value: strconv.FormatBool(k.RejectUnknownHosts)},
+	}
 }
 
 // VersionPredatesKeyspaces reports whether a server version predates keyspaces. Such a server refuses to

@@ -102,7 +102,7 @@ func (b Builder) memberEnvVars() []corev1.EnvVar {
 	if limit := b.tuning.GoMemLimitBytes; limit > 0 {
 		env = append(env, corev1.EnvVar{Name: "GOMEMLIMIT", Value: strconv.FormatInt(limit, 10)})
 	}
-	return env
+	return append(env, b.unknownHostEnvVars()...)
 }
 
 // configVolume returns the ConfigMap volume with the configuration files of all members. Mounting all files

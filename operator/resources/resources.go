@@ -73,6 +73,8 @@ type Builder struct {
 	uidPolicy     UIDPolicy
 	// keyspaceDomains are the DNS domains under which the members serve keyspaces, as "<keyspace>.<domain>".
 	keyspaceDomains []string
+	// clusterDomain is the DNS domain of the Kubernetes cluster. It is set together with keyspaceDomains.
+	clusterDomain string
 	// hasAdminCA is true if the Secret that members mount contains the CA for keyspace administrators.
 	hasAdminCA bool
 	// nodeArchitectures are the node architectures that pods may run on. An empty list allows any.
@@ -109,9 +111,9 @@ func (b Builder) WithTLSSecretName(secret string) Builder {
 }
 
 // WithKeyspaceDomains returns a copy of the builder that configures the members to serve keyspaces under
-// these DNS domains; see KeyspaceDomains.
-func (b Builder) WithKeyspaceDomains(domains []string) Builder {
-	b.keyspaceDomains = domains
+// these DNS domains; see KeyspaceDomains. clusterDomain is the DNS domain of the Kubernetes cluster.
+func (b Builder) WithKeyspaceDomains(domains []string, clusterDomain string) Builder {
+	b.keyspaceDomains, b.clusterDomain = domains, clusterDomain
 	return b
 }
 

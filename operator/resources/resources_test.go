@@ -68,6 +68,8 @@ func mutateValue(t *testing.T, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString(v.String() + "x")
+	case reflect.Bool:
+		v.SetBool(!v.Bool())
 	case reflect.Int32, reflect.Int64:
 		v.SetInt(v.Int() + 1)
 	case reflect.Map, reflect.Slice, reflect.Struct:

@@ -119,7 +119,8 @@ func newMemberSelector(m ClusterConnection, logger *slog.Logger) (*memberSelecto
 }
 
 func (c *memberSelector) connect(ctx context.Context, endpoint, user string) (*clientv3.Client, error) {
-	dial := append(slices.Clone(c.connection.dialOptions), metastorepb.WithLargeResponses())
+	dial := append(slices.Clone(c.connection.dialOptions), metastorepb.WithLargeResponses(),
+		grpc.WithUserAgent(metastorepb.AdminUserAgent))
 	if c.connection.IgnoreProxy {
 		dial = append(dial, grpc.WithNoProxy())
 	}

@@ -25,6 +25,8 @@ type callMetadata struct {
 	hasKeyspaceHeader bool
 	// routeErr is not nil if the RPC cannot be routed to a keyspace, and is then returned to the client.
 	routeErr error
+	// unknownHostCaller is set if the RPC may have reached the default keyspace by mistake.
+	unknownHostCaller *unknownHostCaller
 	// requestCounter counts requests for the client's API version. It is nil if that version is invalid.
 	requestCounter prometheus.Counter
 	requiresLeader bool
@@ -39,6 +41,9 @@ func (s *Server) parseCallMetadata(ctx context.Context, method, kind string) *ca
 	h.keyspaceName, h.isTenantKeyspace, h.routeErr = s.keyspaceRouter.keyspaceName(ctx)
 	if s.keyspaceRouter != nil {
 		h.routeByKeyspaceHeader(ctx)
+		if !h.isTenantKeyspace && h.routeErr == nil {
+			h.unknownHostCaller = s.keyspaceRouter.findUnknownHostCaller(ctx, method)
+		}
 	}
 	if version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(version) == 0 || utf8.ValidString(version[0]) {
 		h.requestCounter = s.requestMetrics.RequestCounter(kind, version)

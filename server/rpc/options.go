@@ -75,6 +75,14 @@ type Options struct {
 	// KeyspaceDomains lists the DNS domains under which clients reach a tenant keyspace, as NAME.DOMAIN. If it is
 	// empty, no tenant keyspace is reachable.
 	KeyspaceDomains []string
+	// DefaultKeyspaceHosts lists the hosts under which clients are expected to use the default keyspace, as names,
+	// *.DOMAIN or IP addresses. If there are KeyspaceDomains, requests under other hosts are logged, and rejected
+	// if RejectUnknownHosts is set.
+	DefaultKeyspaceHosts []string
+	RejectUnknownHosts   bool
+	// HasTenants reports whether a tenant keyspace exists. Until then, a client that is served is not logged for
+	// its host. It may be nil.
+	HasTenants func() bool
 	// IsTrustedClientCA reports whether a CA is in the member's client CA bundle. If the function is nil, the
 	// bundle is treated as empty.
 	IsTrustedClientCA func(authority *x509.Certificate) bool

@@ -41,7 +41,8 @@ type keyspaceRouter struct {
 	// original ID, which stays the same when the keyspace moves to another Raft group.
 	tenantByOriginalID map[state.KeyspaceID]*tenantAPI
 
-	clientCATracker *access.CATracker
+	clientCATracker     *access.CATracker
+	unknownHostWarnings unknownHostWarnings
 }
 
 func newKeyspaceRouter(s *Server) *keyspaceRouter {

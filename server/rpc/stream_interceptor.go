@@ -41,6 +41,11 @@ func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Str
 	if h.routeErr != nil {
 		return h.routeErr
 	}
+	if h.unknownHostCaller != nil {
+		if err := s.keyspaceRouter.admitUnknownHostCaller(h.unknownHostCaller, nil); err != nil {
+			return err
+		}
+	}
 	if h.isTenantKeyspace {
 		api, err := s.keyspaceRouter.resolveTenant(ss.Context(), h.keyspaceName)
 		if err != nil {

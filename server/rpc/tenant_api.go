@@ -99,7 +99,9 @@ func sleepWithContext(ctx context.Context, d time.Duration) error {
 // routeToKeyspace binds the RPC to the keyspace that it addresses, and waits for that keyspace's rate
 // limiter.
 func (c *unaryCall) routeToKeyspace() error {
-	if h := c.metadata; h.routeErr != nil || !h.isTenantKeyspace {
+	if h := c.metadata; h.unknownHostCaller != nil {
+		return c.server.keyspaceRouter.admitUnknownHostCaller(h.unknownHostCaller, c.request)
+	} else if h.routeErr != nil || !h.isTenantKeyspace {
 		return h.routeErr
 	}
 	if c.server.tenantAPI == nil {

@@ -245,7 +245,8 @@ func (o *observedCluster) voterCount() int {
 
 func (r *Reconciler) newResourceBuilder(o *observedCluster) resources.Builder {
 	return resources.NewBuilder(o.clusterWithExpandedStorage, r.defaultImage(o), o.effectiveTuning).WithTLSModes(o.podTemplateTLSModes).WithTLSSecretName(o.tls.mountedSecretName).
-		WithKeyspaceDomains(o.keyspaceDomains).WithAdminCA(o.adminCAMounted()).WithUIDPolicy(r.UIDPolicy, slices.Collect(maps.Values(o.podsByOrdinal))...)
+		WithKeyspaceDomains(o.keyspaceDomains, r.ClusterDomain).
+		WithAdminCA(o.adminCAMounted()).WithUIDPolicy(r.UIDPolicy, slices.Collect(maps.Values(o.podsByOrdinal))...)
 }
 
 // desiredConfigMap returns the ConfigMap with the members' startup configuration, built from

@@ -266,6 +266,10 @@ spec:
               fieldPath: metadata.name
         - name: GOMEMLIMIT
           value: "1094713344"
+        - name: ETCD_DEFAULT_KEYSPACE_HOSTS
+          value: '*.full-peers.apps.svc,*.full-peers.apps.svc.cluster.local,full,full.apps,full.apps.svc,full.apps.svc.cluster.local,localhost,lb.example.org,*.full-peers,*.full-peers.apps'
+        - name: ETCD_REJECT_UNKNOWN_HOSTS
+          value: "true"
         image: mirror.example:5000/metastore:1.2.3
         imagePullPolicy: IfNotPresent
         lifecycle:

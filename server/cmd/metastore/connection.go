@@ -73,7 +73,9 @@ func (c *connectionFlags) clientConfig(in io.Reader) (config clientv3.Config, er
 		}
 	}
 	config = clientv3.Config{Endpoints: c.endpoints, DialTimeout: cmp.Or(c.commandTimeout, defaultCommandTimeout), Logger: zap.NewNop()}
-	config.DialOptions = []grpc.DialOption{metastorepb.WithLargeResponses()}
+	config.DialOptions = []grpc.DialOption{
+		metastorepb.WithLargeResponses(), grpc.WithUserAgent(metastorepb.AdminUserAgent),
+	}
 	if strings.HasPrefix(c.endpoints[0], "https://") || c.tls.TrustedCAFile != "" {
 		if config.TLS, err = c.tls.ClientConfig(); err != nil {
 			return config, usageError(fmt.Errorf("--cacert, --cert or --key: %w", err))

@@ -35,7 +35,8 @@ import (
 
 const rootLongHelp = `A replicated metadata store that implements the etcd v3 API. Without a command,
 metastore runs a member. It accepts etcd's flags and adds its own: --storage-engine,
---keyspace-domain, --admin-trusted-ca-file, --raft-groups, --force-new-cluster-once
+--keyspace-domain, --default-keyspace-hosts, --reject-unknown-hosts,
+--admin-trusted-ca-file, --raft-groups, --force-new-cluster-once
 and those that start with --rocksdb-.
 
 Each flag except --help and --version has an environment variable, such as

@@ -37,6 +37,10 @@ type Config struct {
 	// KeyspaceDomain is an optional comma-separated list of DNS domains. A client that connects to the host
 	// name NAME.DOMAIN is routed to the keyspace NAME.
 	KeyspaceDomain string
+	// DefaultKeyspaceHosts is an optional comma-separated list; see KnownDefaultKeyspaceHosts.
+	DefaultKeyspaceHosts string
+	// RejectUnknownHosts rejects clients whose host selects no keyspace, instead of only logging them.
+	RejectUnknownHosts bool
 	// ListenClientHTTPURLs serve only HTTP. If any are set, ListenClientURLs serve only gRPC.
 	ListenClientHTTPURLs              []url.URL
 	ListenPeerURLs, AdvertisePeerURLs []url.URL

@@ -47,6 +47,9 @@ func (c *Config) validateMember() error {
 			return invalidFlagError("keyspace-domain", c.KeyspaceDomain, "a comma-separated list of domain names such as stores.example.org")
 		}
 	}
+	if err := c.validateDefaultKeyspaceHosts(); err != nil {
+		return err
+	}
 	if _, err := auth.ParseTokenScheme(c.AuthToken); err != nil {
 		return fmt.Errorf("--auth-token: %w", err)
 	}

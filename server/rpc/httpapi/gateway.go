@@ -143,6 +143,8 @@ func (w websocketLogger) Debugln(...any) {}
 type gatewayRequestInfo struct {
 	keyspaceHost   string // the host name that selects the keyspace; empty for the default keyspace
 	arrivedOverTLS bool
+	// host and remoteAddr are those of the HTTP request.
+	host, remoteAddr string
 	// checkClientCert returns an error once the keyspace no longer trusts the client. If it is nil, all clients
 	// are accepted.
 	checkClientCert func() error
@@ -156,6 +158,10 @@ type requestInfoKey struct{}
 
 // headerArrivedOverTLS tells the services that the request reached the gateway over TLS.
 const headerArrivedOverTLS = "metastore-secure"
+
+// headerOrigin tells the services the host and the remote address of a request for the default keyspace, as its
+// last two values. An HTTP client can add earlier ones.
+const headerOrigin = "metastore-origin-bin"
 
 // errNoRequestInfo is returned if the context of a JSON gateway call lacks its gatewayRequestInfo. That value
 // holds the host name that selects the keyspace, so without it the call would wrongly reach the default
@@ -176,7 +182,7 @@ func forwardRequestInfo(ctx context.Context, opts []grpc.CallOption) (context.Co
 		}
 	}
 	if p.keyspaceHost == "" {
-		return ctx, opts, nil
+		return metadata.AppendToOutgoingContext(ctx, headerOrigin, p.host, headerOrigin, p.remoteAddr), opts, nil
 	}
 	if p.arrivedOverTLS {
 		ctx = metadata.AppendToOutgoingContext(ctx, headerArrivedOverTLS, "1")
@@ -230,6 +236,23 @@ func GatewayRequestUsedTLS(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, headerArrivedOverTLS)) > 0
 }
 
+// RequestOrigin returns the host that the client of an RPC to the default keyspace asked for, and the client's
+// address. For an RPC from the gateway, they are those of the HTTP request.
+func RequestOrigin(ctx context.Context) (host, remoteAddr string) {
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		if IsGatewayPeer(p) {
+			if v := metadata.ValueFromIncomingContext(ctx, headerOrigin); len(v) >= 2 {
+				return v[len(v)-2], v[len(v)-1]
+			}
+		}
+		remoteAddr = p.Addr.String()
+	}
+	if v := metadata.ValueFromIncomingContext(ctx, ":authority"); len(v) > 0 {
+		host = v[0]
+	}
+	return host, remoteAddr
+}
+
 // inProcessNetworkName is the network name of bufconn addresses.
 const inProcessNetworkName = "bufconn"
 
@@ -244,6 +267,7 @@ func (w *Gateway) ServeKeyspace(rw http.ResponseWriter, r *http.Request, target 
 	reservation.SetKeyspaceID(target.KeyspaceID)
 	defer reservation.Release()
 	p := gatewayRequestInfo{keyspaceHost: target.Host, arrivedOverTLS: r.TLS != nil, responseReservation: &reservation, maxReservationBytes: w.responseBudget.MaxReservationBytes()}
+	p.host, p.remoteAddr = r.Host, r.RemoteAddr
 	if client := r.TLS; target.CheckClientCert != nil {
 		p.checkClientCert = func() error { return target.CheckClientCert(client) }
 	}

@@ -79,6 +79,7 @@ func connectToMember(ctx context.Context, c *state.ReplicaSource, endpoint strin
 	var dialed atomic.Bool
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds), grpc.WithIdleTimeout(0),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
+		grpc.WithUserAgent(metastorepb.AdminUserAgent),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepAliveInterval, Timeout: requestTimeout}),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			if dialed.Swap(true) {

@@ -275,6 +275,13 @@ func (k *Keyspace) IsServable() bool {
 // serving requests from it.
 func (m *Machine) KeyspaceByName(name string) *Keyspace { return m.catalog.findByName(name) }
 
+// HasKeyspaces reports whether there is a keyspace besides the default one.
+func (m *Machine) HasKeyspaces() bool {
+	m.catalog.mu.RLock()
+	defer m.catalog.mu.RUnlock()
+	return len(m.catalog.keyspacesByID) > 0
+}
+
 // KeyspaceByID returns the keyspace with the given ID, including the default keyspace, or nil.
 func (m *Machine) KeyspaceByID(id KeyspaceID) *Keyspace {
 	if id == DefaultKeyspace {

@@ -563,6 +563,17 @@ spec:
                         is %s; selector must be set if and only if from is Selector''.format([self.from,
                         has(self.selector) ? ''set'' : ''not set''])'
                       rule: has(self.selector) == (self.from == 'Selector')
+                  defaultHosts:
+                    description: |-
+                      DefaultHosts are the DNS names or IPv4 addresses under which clients use the default keyspace, besides the
+                      names of the cluster's Service and members. A change causes a rolling restart.
+                    items:
+                      maxLength: 180
+                      pattern: ^(([*][.])?([a-z0-9-]+[.])*[a-z0-9-]*[a-z][a-z0-9-]*|((25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])[.]){3}(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9]))$
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: set
                   domains:
                     description: |-
                       Domains are extra DNS domains for clients that cannot resolve Service names, such as nodes. With
@@ -627,6 +638,12 @@ spec:
                     - messageExpression: '''keyspaces.maxGroups is %s; must be between
                         1 and 64''.format([self])'
                       rule: self >= 1 && self <= 64
+                  rejectUnknownHosts:
+                    description: |-
+                      RejectUnknownHosts makes the members reject clients whose host name selects no keyspace, such as those
+                      that send an IP address, instead of serving them the default keyspace. Servers up to 0.3.0 ignore it. A
+                      change causes a rolling restart.
+                    type: boolean
                 type: object
               networkPolicy:
                 description: |-

@@ -122,7 +122,10 @@ func isMetaStoreFlag(name string) bool {
 // rocksDBFlagPrefix is the prefix of all RocksDB flags.
 const rocksDBFlagPrefix = "rocksdb-"
 
-var metaStoreFlags = []string{StorageEngineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBFlagPrefix}
+var metaStoreFlags = []string{
+	StorageEngineFlag, "admin-trusted-ca-file", "default-keyspace-hosts", "force-new-cluster-once", "keyspace-domain",
+	"raft-groups", "reject-unknown-hosts", rocksDBFlagPrefix,
+}
 
 // flagsOverriddenByConfigFile returns the flags on the command line that a config file overrides.
 func flagsOverriddenByConfigFile(fs *pflag.FlagSet) (names []string) {

@@ -39,6 +39,11 @@ func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&f.advertiseClientURLs, "advertise-client-urls", "http://localhost:2379", "List of this member's client URLs to advertise to clients.")
 	fs.StringVar(&c.KeyspaceDomain, "keyspace-domain", "", "Comma-separated list of DNS domains for keyspace routing: "+
 		"NAME.DOMAIN routes to the keyspace NAME.")
+	fs.StringVar(&c.DefaultKeyspaceHosts, "default-keyspace-hosts", "", "Comma-separated list of the hosts (names, "+
+		"*.DOMAIN or IP addresses) under which clients use the default keyspace, besides localhost and the "+
+		"advertised DNS names. With --keyspace-domain, clients that send any other host are logged.")
+	fs.BoolVar(&c.RejectUnknownHosts, "reject-unknown-hosts", false, "Reject key, watch and lease requests whose host "+
+		"is neither in --keyspace-domain nor in --default-keyspace-hosts, instead of serving the default keyspace.")
 	fs.StringVar(&f.listenPeerURLs, "listen-peer-urls", "http://localhost:2380", "List of URLs to listen on for peer traffic.")
 	fs.StringVar(&f.advertisePeerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
 		"the rest of the cluster.")
