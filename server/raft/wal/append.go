@@ -115,6 +115,9 @@ func (l *Log) beginAppend(sizeBytes int64) error {
 			return err
 		}
 		l.segments = append(l.segments, s)
+		if err := l.sealSegment(t, l.nextAppendNumber); err != nil {
+			return err
+		}
 	}
 	if l.tailSegment().endOffset > segmentHeaderBytes {
 		return nil

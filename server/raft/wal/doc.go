@@ -83,6 +83,15 @@
 // The next Append overwrites it; if that Append goes into a new segment, the mark stays and is ignored. As a
 // result, only corruption of the last append before a power failure can be mistaken for a torn tail.
 //
+// # Seals
+//
+// Once a new segment is durable, and before any record is written to it, the previous segment is sealed: a
+// sync mark is written after its last append and synced. The seal's append number is 2 above that of the new
+// segment's first append. Replay stops at this unexpected number, so a seal has no effect while the next
+// segment exists. If that segment is lost, the sealed one is the last, the search described above finds the
+// seal, and Open returns ErrCorrupt. Seals are optional, and Open seals every segment but the last. The loss
+// of the only segment leaves an empty log, which the caller must compare with its state.
+//
 // # Failure
 //
 // After a failed write or fsync, the contents of the disk are unknown: Linux drops the pages that it could

@@ -119,6 +119,12 @@ func (l *Log) recoverSegments(seqs []uint64) error {
 		if err != nil {
 			return err
 		}
+		// The previous process may have crashed before its seal was durable, or be a release that writes none.
+		if r != nil {
+			if err := l.sealSegment(r.seg, l.nextAppendNumber); err != nil {
+				return err
+			}
+		}
 		r = next
 		if err := r.replay(); err != nil {
 			return err

@@ -119,6 +119,15 @@ func TestRecovery(t *testing.T) {
 				must(t, d.Remove(filepath.Join(testDir, segmentFileName(2))))
 			},
 			want: "0002.log: offset 0"},
+		"last segment missing": {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { must(t, d.Remove(a[last].seg)) },
+			want:   "0003.log: offset 0: raft log is corrupt: the segment is missing"},
+		"last two segments missing": {
+			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
+				must(t, d.Remove(a[last].seg))
+				must(t, d.Remove(filepath.Join(testDir, segmentFileName(2))))
+			},
+			want: "0002.log: offset 0: raft log is corrupt: the segment is missing"},
 		"first segment missing": {
 			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) { must(t, d.Remove(a[0].seg)) },
 			want:   "0002.log: offset 64"},

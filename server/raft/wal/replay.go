@@ -105,7 +105,8 @@ func (r *segmentReplayer) readRecord(at int64, lowest, highest uint64) (h record
 
 // repairTornTail examines the bytes after the last complete append in the last segment. If they are a partial
 // write that a crash interrupted, it overwrites them with zeros. If they contain a later append, the
-// incomplete one was synced and then corrupted, and repairTornTail returns an error.
+// incomplete one was synced and then corrupted; if they contain a seal, the next segment is missing. In both
+// cases repairTornTail returns an error.
 func (r *segmentReplayer) repairTornTail() error {
 	torn := r.log.nextAppendNumber
 	if err := r.recordTornTail(torn); err != nil {
@@ -129,6 +130,10 @@ func (r *segmentReplayer) repairTornTail() error {
 		}
 		if !ok {
 			continue
+		}
+		if h.appendNumber > torn && at == r.seg.endOffset { // only a seal can take the place of the expected append
+			return corruptionError(r.log.filePath(segmentFileName(r.seg.seq+1)), 0,
+				"the segment is missing, but the previous segment records that it was created")
 		}
 		if h.appendNumber > torn {
 			return corruptionError(r.seg.path, r.firstInvalidOffset, "append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.appendNumber, at)
