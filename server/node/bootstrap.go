@@ -34,6 +34,9 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 		if err := n.dataDir.CheckMatchesConfig(n.cfg); err != nil {
 			return err
 		}
+		if err := n.dataDir.RequireNoRecordedCorruption(); err != nil {
+			return err
+		}
 		if err := n.storage.Open(); err != nil {
 			return err
 		}

@@ -71,14 +71,6 @@ func (n *Node) wrapEngineOpener(id state.GroupID, base engine.Opener) engine.Ope
 	return o
 }
 
-// onDataCorruption stops the member when a storage engine detects corruption. It does nothing early in
-// startup, when the failing call returns the error to Start instead.
-func (n *Node) onDataCorruption(err error) {
-	if n.firstGroupDriver != nil {
-		n.firstGroupDriver.Fail(err)
-	}
-}
-
 // groupSize is the size of one Raft group's data on this member.
 type groupSize struct {
 	engine.SpaceUsage

@@ -104,7 +104,9 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 		if n != nil {
 			_ = n.Stop(context.Background()) // The member should have refused to start; clean up if it did start.
 		}
+		wantStaysDown(t, configs[2], "those members are a majority")
 
+		deleteCorruptionRecord(t, configs[2])
 		startReady(t, configs[2])
 		until(t, "the alarm is raised", func() bool { return len(nodes[0].raftGroups.FindKeyspace("g2").Alarms()) > 0 })
 		a := nodes[0].raftGroups.FindKeyspace("g2").Alarms()

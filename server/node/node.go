@@ -99,6 +99,7 @@ func Start(ctx context.Context, c config.Config) (*Node, error) {
 	n := newNode(&c)
 	n.removedCh, n.readyCh, n.groupsChangedCh = make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 	if err := n.start(ctx, t); err != nil {
+		n.recordIfCorrupt(err)
 		return nil, errors.Join(exit.WithCode(err), n.Stop(ctx))
 	}
 	return n, nil
@@ -141,7 +142,11 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	if errors.As(n.firstGroupDriver.Err(), &exitErr) {
 		return exitErr // Startup failed permanently, for example because this member has lost its data.
 	}
-	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount, n.checkForUnknownPeersAfterCatchUp, n.api.RunReplicas} {
+	for _, run := range []func(context.Context){
+		n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks,
+		n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount,
+		n.checkForUnknownPeersAfterCatchUp, n.api.RunReplicas,
+	} {
 		n.backgroundWG.Go(func() { run(background) })
 	}
 	return nil
@@ -249,6 +254,7 @@ func (n *Node) Wait(ctx context.Context) error {
 	case err := <-n.servers.ServeErrors():
 		return fmt.Errorf("serve: %w", err)
 	case <-n.firstGroupDriver.Done():
+		n.recordIfCorrupt(n.firstGroupDriver.Err()) // Do not leave this to Stop, which a failing disk may block.
 		return exit.WithCode(n.firstGroupDriver.Err())
 	case <-n.removedCh:
 		return exit.Errorf(exit.MemberRemoved, "this member was removed from the cluster; its data directory can no longer be used")
@@ -296,6 +302,7 @@ func (n *Node) shutDown(ctx context.Context) error {
 	if n.raftGroups != nil {
 		for _, h := range n.raftGroups.Drivers() {
 			h.Close()
+			n.recordIfCorrupt(h.Err()) // The group may have failed after Wait returned for another reason.
 		}
 		for _, h := range n.raftGroups.Drivers() {
 			h.PrepareRestart()

@@ -22,7 +22,7 @@ import (
 //
 //	LOCK      held while a process is using the directory
 //	MARKER    identifies the owner; two lines: JSON, and its CRC32C in hexadecimal
-//	log/      the WAL
+//	log/      the WAL, and the files that corruption_record.go describe
 //	engine/   the engines of the first Raft group; see replica.Engines
 //	engine-N/ the engines of group N
 //	tmp/      temporary files for transfers; removed at every start
@@ -53,6 +53,11 @@ type Dir struct {
 	mu sync.Mutex
 	// metadata is nil if no member has used the directory yet.
 	metadata *MemberMetadata
+
+	// corruptionMu serializes RecordCorruption and Close, and guards the fields below.
+	corruptionMu         sync.Mutex
+	isCorruptionRecorded bool
+	isClosed             bool
 }
 
 // Open creates the data directory if necessary, locks it and reads its MARKER file. It writes nothing to an
@@ -83,7 +88,12 @@ func Open(f disk.FS, dir string) (*Dir, error) {
 }
 
 // Close releases the directory's lock.
-func (d *Dir) Close() error { return d.fileLock.Close() }
+func (d *Dir) Close() error {
+	d.corruptionMu.Lock()
+	defer d.corruptionMu.Unlock()
+	d.isClosed = true
+	return d.fileLock.Close()
+}
 
 // FS returns the file system that holds the directory.
 func (d *Dir) FS() disk.FS { return d.fs }

@@ -58,3 +58,9 @@ func WithCode(err error) error {
 	}
 	return err
 }
+
+// IsDataCorrupt reports whether err makes a member exit with the code DataCorrupt.
+func IsDataCorrupt(err error) bool {
+	var exitErr *Error
+	return errors.As(WithCode(err), &exitErr) && exitErr.Code == DataCorrupt
+}

@@ -1,8 +1,8 @@
 // Package wal implements the write-ahead log that all Raft groups of a member share, and provides each
-// group's entries, terms and hard state for raft.Storage. It owns its directory. Once Append has returned
-// nil, its writes survive any crash. Open recovers exactly those writes, plus either all or none of the
-// Append that was in progress. Corruption is reported, and never repaired by guessing. The package starts no
-// goroutines, and uses the clock only to report latencies.
+// group's entries, terms and hard state for raft.Storage. It ignores files with other names than those below.
+// Once Append has returned nil, its writes survive any crash. Open recovers exactly those writes, plus either
+// all or none of the Append that was in progress. Corruption is reported, and never repaired by guessing. The
+// package starts no goroutines, and uses the clock only to report latencies.
 //
 // Append, TryAppend, Compact and the methods of Group are safe for concurrent use. Groups that append at the
 // same time share one write and one fsync. Nothing else may run concurrently with Close.

@@ -29,7 +29,7 @@ var errClosed = errors.New("raft log is closed")
 // Options configure Open.
 type Options struct {
 	FS               disk.FS
-	Dir              string       // directory used only by the WAL; created if it is missing
+	Dir              string       // directory of the segments; created if it is missing
 	SegmentSizeBytes int64        // default 64 MiB, minimum 4 KiB
 	EntryCacheBytes  int64        // size of each group's entry cache; default 4 MiB
 	Logger           *slog.Logger // optional

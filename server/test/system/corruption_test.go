@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -93,6 +94,9 @@ func TestCorruptAlarmNamesMember(t *testing.T) {
 				corruptValue(t, odd, "victim")
 				if name == "periodic" {
 					checkInitialCorruptCheckFails(t, odd)
+					if err := os.Remove(filepath.Join(odd.Dir, "log", "CORRUPT")); err != nil {
+						t.Fatal(err)
+					}
 				}
 				odd.Start()
 				odd.WaitServing()

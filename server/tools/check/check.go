@@ -130,20 +130,35 @@ func (k *dataDirChecker) close(err error) error {
 }
 
 func (k *dataDirChecker) runChecks(o Options) (err error) {
-	if err := k.openStorage(); err != nil || !k.report.Bootstrapped {
+	if err = k.openStorage(); !k.report.Bootstrapped {
 		return err
 	}
+	if err == nil {
+		err = k.verifyData(o.HashRevision)
+	}
+	// Recorded corruption does not end the check early, so that a person learns whether the files confirm it.
+	if recorded := k.storage.DataDir.RequireNoRecordedCorruption(); recorded != nil {
+		if err == nil {
+			return fmt.Errorf("this check found no corruption in the files, but %w", recorded)
+		}
+		return errors.Join(recorded, err)
+	}
+	if err != nil || o.OnCheckPassed == nil {
+		return err
+	}
+	return o.OnCheckPassed(k.storage.FirstGroupStateMachine())
+}
+
+// verifyData replays the logs and reads the keyspaces of all Raft groups.
+func (k *dataDirChecker) verifyData(hashRevision int64) (err error) {
 	k.report.WALSegmentCount = k.storage.WAL.SegmentCount()
 	if k.report.Log, err = k.replayCommittedEntries(k.storage.FirstGroupStateMachine()); err != nil {
 		return err
 	}
-	if err := k.verifyFirstGroupKeyspaces(o.HashRevision); err != nil {
+	if err := k.verifyFirstGroupKeyspaces(hashRevision); err != nil {
 		return err
 	}
-	if err := k.checkGroups(); err != nil || o.OnCheckPassed == nil {
-		return err
-	}
-	return o.OnCheckPassed(k.storage.FirstGroupStateMachine())
+	return k.checkGroups()
 }
 
 // openStorage opens the WAL and the storage engine, and verifies that they are consistent with each other.
