@@ -1,6 +1,6 @@
-// Package corruption compares the data of a keyspace across members, as etcd does (etcdserver/corrupt.go in
-// v3.7). Package node creates one Checker per keyspace and decides when it runs. Checks never block reads or
-// writes.
+// Package corruption looks for corruption that no request has found. A Checker compares the data of a keyspace
+// across members, as etcd does (etcdserver/corrupt.go in v3.7). Package node creates one per keyspace and
+// decides when it runs. A Scrubber verifies the checksums of a member's files. Neither blocks reads or writes.
 package corruption
 
 import (

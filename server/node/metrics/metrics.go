@@ -30,6 +30,7 @@ type Metrics struct {
 	LeaseObserver  lease.Observer
 	DriverObserver driver.Observer
 	PeerObserver   peer.Observer
+	ScrubObserver  ScrubMetrics
 
 	peerMetrics *peerMetrics // peerMetrics is the same object as PeerObserver, with its concrete type.
 }
@@ -42,7 +43,12 @@ func New() *Metrics {
 	for _, part := range [][]prometheus.Collector{log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(), newFileDescriptorMetrics(), newAlwaysZeroEtcdMetrics()} {
 		r.MustRegister(part...)
 	}
-	return &Metrics{Registry: r, WALObserver: log, EngineObserver: engine, LeaseObserver: lease, DriverObserver: work, PeerObserver: peers, peerMetrics: peers}
+	scrub := newScrubMetrics()
+	r.MustRegister(scrub.collectors()...)
+	return &Metrics{
+		Registry: r, WALObserver: log, EngineObserver: engine, LeaseObserver: lease, DriverObserver: work,
+		PeerObserver: peers, ScrubObserver: scrub, peerMetrics: peers,
+	}
 }
 
 // RegisterMemberMetrics registers the metrics that read from a running member on each scrape. Call it before the member

@@ -76,6 +76,11 @@ func (e *corruptionReportingEngine) ScanBounded(s Space, from, to []byte, maxRow
 	return next, e.reporter.reportIfCorrupt(err)
 }
 
+func (e *corruptionReportingEngine) ScrubFile(below uint64, pause func(readBytes int) error) (uint64, error) {
+	number, err := e.engine.ScrubFile(below, pause)
+	return number, e.reporter.reportIfCorrupt(err)
+}
+
 func (e *corruptionReportingEngine) BulkLoad(s Space, parts ...LoadPartition) error {
 	return e.reporter.reportIfCorrupt(e.engine.BulkLoad(s, parts...))
 }

@@ -205,6 +205,9 @@ func (e *memoryEngine) FlushOverheadBytes() int64 {
 // InMemory returns true, because this engine keeps all rows in memory.
 func (e *memoryEngine) InMemory() bool { return true }
 
+// ScrubFile returns 0, because this engine reads rows from a file only in Open.
+func (e *memoryEngine) ScrubFile(uint64, func(int) error) (uint64, error) { return 0, nil }
+
 // Defragment frees the old row versions that no snapshot needs, and moves live rows out of fragmented arena
 // chunks, a few at a time. Go's garbage collector then releases the memory. Defragment first waits for any
 // Flush in progress.

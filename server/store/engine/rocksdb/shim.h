@@ -76,6 +76,12 @@ ms_table_size* ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf,
 // ms_verify verifies the checksums of all blocks in all SST files.
 void ms_verify(rocksdb_t* db, char** err);
 
+// ms_verify_table verifies the checksums of all blocks in one SST file.
+void ms_verify_table(const char* path, char** err);
+
+// ms_evict_pages asks the OS to drop a range of a file from the page cache.
+void ms_evict_pages(int fd, int64_t offset, int64_t len);
+
 // ms_snapshot and ms_release acquire and release a snapshot. Reads accept a NULL snapshot for the
 // latest state.
 const void* ms_snapshot(rocksdb_t* db);
