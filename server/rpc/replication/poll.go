@@ -109,6 +109,11 @@ func (s *session) syncCompaction(ctx context.Context) error {
 	for err == nil {
 		var r *pb.WatchResponse
 		if r, err = stream.Recv(); r.GetCompactRevision() != 0 {
+			// A resynchronization would discard what may be the only copy of these revisions.
+			if lost := state.RevisionsLostInBump(s.k.rev(), r.CompactRevision); lost > 0 {
+				return refuse("the source was recovered without the replica's last %d revisions; force the replica's "+
+					"promotion to keep them, or start it again and discard its data at revision %d", lost, s.k.rev())
+			}
 			return s.proposeChanges(ctx, state.ReplicaChanges{CompactRev: &r.CompactRevision})
 		}
 	}

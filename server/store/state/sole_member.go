@@ -5,9 +5,19 @@ import (
 	"slices"
 )
 
-// ForcedClusterRevisionBump is added to the revisions when a forced new cluster drops voters, because clients may
-// have seen revisions that only those voters had.
-const ForcedClusterRevisionBump = 1_000_000_000
+// ForcedClusterRevisionBump, or a multiple of it, is added to the revisions when a forced new cluster drops voters,
+// because clients may have seen revisions that only those voters had. It is well below the bump of a restore or a
+// forced promotion, so that those still raise the revision after such a recovery.
+const ForcedClusterRevisionBump = 200_000_000
+
+// RevisionsLostInBump returns how many of the revisions up to rev a keyspace has lost, if it is now compacted to
+// compactRev: a distance just short of a multiple of the bump shows that it was bumped from below rev.
+func RevisionsLostInBump(rev, compactRev int64) int64 {
+	if rest := (compactRev - rev) % ForcedClusterRevisionBump; rest > ForcedClusterRevisionBump/2 {
+		return ForcedClusterRevisionBump - rest
+	}
+	return 0
+}
 
 // RemoveOtherMembers makes self the only member of the Raft group, by applying membership changes as if they
 // were committed. If that removes a voter, it also bumps the revisions and marks the history as compacted, so
@@ -79,13 +89,14 @@ func (a *applier) bumpAllRevisions() error {
 	return nil
 }
 
-// bumpRevision adds ForcedClusterRevisionBump to the keyspace's revision, or more to reach minRev. A replica must
-// keep the revisions of its source, from which it fetches the missing ones again.
+// bumpRevision adds ForcedClusterRevisionBump to the keyspace's revision, several times if necessary to reach minRev.
+// A replica must keep the revisions of its source, from which it fetches the missing ones again.
 func (a *applier) bumpRevision(minRev int64) error {
 	if a.replication.IsReplica() {
 		return nil
 	}
-	if err := a.kvWriter.BumpRevision(max(ForcedClusterRevisionBump, minRev-a.currentRev)); err != nil {
+	times := 1 + max(minRev-a.currentRev-1, 0)/ForcedClusterRevisionBump
+	if err := a.kvWriter.BumpRevision(times * ForcedClusterRevisionBump); err != nil {
 		return fmt.Errorf("bump revision %d: %w", a.currentRev, err)
 	}
 	a.announceNewHistory()

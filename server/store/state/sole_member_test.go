@@ -44,8 +44,9 @@ func TestRemovingVotersBumpsEveryKeyspaceOnceExceptReplicas(t *testing.T) {
 		}{
 			"default": {a.Keyspace, 2}, "live": {in.KeyspaceByID(live), 5}, "frozen": {in.KeyspaceByID(frozen), 2},
 			"deleted": {in.SoftDeletedKeyspaceByID(deleted), 2}, "fenced": {in.KeyspaceByID(fenced), 2},
-			// These two are raised to the default keyspace's revision.
-			"local": {a.KeyspaceByName("local"), 2}, "unplaced": {in.KeyspaceByName("unplaced"), 2},
+			// These two are bumped twice, to reach the default keyspace's revision.
+			"local":    {a.KeyspaceByName("local"), 1 + ForcedClusterRevisionBump},
+			"unplaced": {in.KeyspaceByName("unplaced"), 1 + ForcedClusterRevisionBump},
 		} {
 			if kv, want := c.k.KV(), c.rev+ForcedClusterRevisionBump; kv.Rev() != want || kv.CompactRev() != want {
 				t.Errorf("%s is at revision %d and compacted to %d, want %d", name, kv.Rev(), kv.CompactRev(), want)
@@ -56,6 +57,19 @@ func TestRemovingVotersBumpsEveryKeyspaceOnceExceptReplicas(t *testing.T) {
 		}
 		if rev := a.PreRestoreMaxRev(); rev != a.KV().Rev() {
 			t.Errorf("new keyspaces start after revision %d", rev)
+		}
+	}
+}
+
+func TestRevisionsLostInBump(t *testing.T) {
+	const bump = ForcedClusterRevisionBump
+	for _, c := range []struct{ rev, compactRev, want int64 }{
+		{100, -1, 0}, {100, 50, 0}, {100, 5_000_000, 0}, {100 + bump, 50, 0},
+		{100, 100 + bump, 0}, {100, 150 + bump, 0},
+		{100, 97 + bump, 3}, {100, 99 + 2*bump, 1}, {100 + bump, 97 + 2*bump, 3},
+	} {
+		if got := RevisionsLostInBump(c.rev, c.compactRev); got != c.want {
+			t.Errorf("revision %d, compacted to %d: got %d, want %d", c.rev, c.compactRev, got, c.want)
 		}
 	}
 }

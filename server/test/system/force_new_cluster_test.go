@@ -3,6 +3,8 @@ package system
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -122,6 +124,44 @@ func TestReplicationSurvivesForcedClusters(t *testing.T) {
 	force(east)
 	mustReplica(t, east, "Following", "start", sourceFlag(west))
 	writeAndCompare(west)
+}
+
+func TestReplicaKeepsWritesThatForcedClusterLost(t *testing.T) {
+	t.Parallel()
+	engine, ctx := member.StorageEngines()[0], member.ContextWithTimeout(t, 2*time.Minute)
+	primary, standby := startWithKeyspaces(t, engine, "a"), startWithKeyspaces(t, engine)
+	put := func(key string) {
+		t.Helper()
+		must(member.Connect(t, primary).Put(ctx, key, "v"))(t)
+		must(connectToKeyspace(t, primary, "a").Put(ctx, key, "v"))(t)
+	}
+	put("old")
+	// A copy of the data directory from this moment stands in for a survivor that lags.
+	survivor := filepath.Join(t.TempDir(), "survivor")
+	primary.Kill()
+	if err := os.CopyFS(survivor, os.DirFS(primary.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	primary.StartWithArgs(append(primary.Args(), "--data-dir="+survivor))
+	must(member.Connect(t, primary).MemberAdd(ctx, []string{"http://" + freeport.On("127.0.0.1")}))(t)
+	primary.Kill()
+	primary.Start()
+	put("lost")
+	mustReplica(t, standby, "Following", "start", sourceFlag(primary))
+	primary.Kill()
+	primary.StartWithArgs(append(primary.Args(), "--data-dir="+survivor, "--force-new-cluster"))
+
+	for _, args := range [][]string{nil, {"a"}} {
+		awaitReplicaStatus(t, standby, "recovered without the replica's last 1 revisions", args...)
+	}
+	seen := must(connectToKeyspace(t, primary, "a").Put(ctx, "new", "v"))(t).Header.Revision
+	primary.Kill()
+	mustReplica(t, standby, "", "promote", "--force")
+	for _, c := range []*clientv3.Client{member.Connect(t, standby), connectToKeyspace(t, standby, "a")} {
+		if r := must(c.Get(ctx, "lost"))(t); r.Count != 1 || r.Header.Revision <= seen {
+			t.Errorf("got %v, want the lost key and a revision above %d", r, seen)
+		}
+	}
 }
 
 func expectMembersAfterForce(t *testing.T, self *member.Member, word string, want int) {
