@@ -1,17 +1,21 @@
 package node
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"math"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
-func TestScrubOfAnyGroupStopsCorruptMember(t *testing.T) {
+func TestScrubFindsCorruptionInAnyGroupAndSparesTheOnlyVoter(t *testing.T) {
 	t.Parallel()
 	if !rocksdb.IsCompiledIn {
 		t.Skip("only RocksDB is scrubbed")
@@ -29,12 +33,25 @@ func TestScrubOfAnyGroupStopsCorruptMember(t *testing.T) {
 	}
 	newest := tables[len(tables)-1]
 	flipBit(t, newest, 8*10)
-	if _, err := n.enginesByGroup()[2].ScrubFile(math.MaxUint64, func(int) error { return nil }); err == nil {
-		t.Fatal("the scrub found nothing")
+	_, corrupt := n.enginesByGroup()[2].ScrubFile(math.MaxUint64, func(int) error { return nil })
+	if !errors.Is(corrupt, engine.ErrCorrupt) {
+		t.Fatalf("the scrub found %v", corrupt)
 	}
-	if err := errors.Join(n.Wait(t.Context()), n.Stop(t.Context())); !exit.IsDataCorrupt(err) {
+	n.onScrubFoundCorruption(corrupt)
+	if err := errors.Join(n.firstGroupDriver.Err(), n.dataDir.RequireNoRecordedCorruption()); err != nil {
+		t.Fatalf("the only voter was stopped: %v", err)
+	}
+}
+
+func TestScrubStopsCorruptMemberThatHasPeers(t *testing.T) {
+	t.Parallel()
+	configs := threeConfigs(t)
+	n := startReady(t, configs...)[0]
+	n.onScrubFoundCorruption(fmt.Errorf("000012.sst: %w", engine.ErrCorrupt))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := errors.Join(n.Wait(ctx), n.Stop(t.Context())); !exit.IsDataCorrupt(err) {
 		t.Fatalf("the member exits with %v", err)
 	}
-	flipBit(t, newest, 8*10) // Only the record is left to stop a start.
-	wantStaysDown(t, c, newest)
+	wantStaysDown(t, configs[0], "000012.sst")
 }

@@ -158,6 +158,15 @@ spec:
         summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.cluster }} fails to replicate its source."
         description: "For the cause, see the Replicating condition, or run metastore replica status."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorereplicafailing
+    - alert: MetaStoreScrubFailed
+      expr: |-
+        metastore_scrub_failures_total{job="metastore"} > 0
+      labels:
+        severity: critical
+      annotations:
+        summary: "Member {{ $labels.namespace }}/{{ $labels.pod }} has a file that is corrupt or cannot be read."
+        description: "Replace the member. If it is the only one, export its data before you restart it."
+        runbook_url: https://metastore.io/docs/monitoring.md#metastorescrubfailed
     - alert: MetaStoreFilesNear
       expr: |-
         process_open_fds{job="metastore"} / process_max_fds{job="metastore"} > 0.8

@@ -84,6 +84,19 @@ tests:
       summary: Keyspace a of n/c fails to replicate its source.,
       description: 'For the cause, see the Replicating condition, or run metastore replica status.',
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorereplicafailing'}}]
+- name: a member whose scrub fails, until it is replaced
+  interval: 1m
+  input_series:
+  - {series: 'metastore_scrub_failures_total{job="metastore", namespace="n", pod="c-0"}', values: '0x5 1x10 0x10'}
+  alert_rule_test:
+  - {eval_time: 4m, alertname: MetaStoreScrubFailed, exp_alerts: []}
+  - eval_time: 10m
+    alertname: MetaStoreScrubFailed
+    exp_alerts: [{exp_labels: {severity: critical, job: metastore, namespace: n, pod: c-0}, exp_annotations: {
+      summary: Member n/c-0 has a file that is corrupt or cannot be read.,
+      description: 'Replace the member. If it is the only one, export its data before you restart it.',
+      runbook_url: 'https://metastore.io/docs/monitoring.md#metastorescrubfailed'}}]
+  - {eval_time: 20m, alertname: MetaStoreScrubFailed, exp_alerts: []}
 - name: a keyspace that two members refuse for half an hour, and one that is seldom refused
   interval: 1m
   input_series:

@@ -24,6 +24,8 @@ const (
 	scrubStartDelay = 30 * time.Second
 	// scrubRetryDelay is the pause after a file could not be read.
 	scrubRetryDelay = time.Minute
+	// maxScrubAttempts is how often a file is tried before the scrub moves on, so that it cannot hide the others.
+	maxScrubAttempts = 3
 )
 
 // ScrubbedEngine is the part of engine.Engine that a Scrubber uses.
@@ -35,6 +37,8 @@ type ScrubbedEngine interface {
 type ScrubObserver interface {
 	// ScrubRead reports bytes that were read.
 	ScrubRead(sizeBytes int)
+	// ScrubFailed reports a file that is corrupt or cannot be read.
+	ScrubFailed()
 	// ScrubCompleted reports when the last pass completed, which may have been before a restart.
 	ScrubCompleted(at time.Time)
 }
@@ -46,13 +50,16 @@ type ScrubObserver interface {
 // written. Those are left for the next pass.
 type Scrubber struct {
 	DataDir *datadir.Dir
-	// Engines returns the current engine of each Raft group. The engines stop the member if they are corrupt.
-	Engines  func() map[state.GroupID]ScrubbedEngine
-	Observer ScrubObserver
-	Logger   *slog.Logger
+	// Engines returns the current engine of each Raft group.
+	Engines func() map[state.GroupID]ScrubbedEngine
+	// OnCorruption is called for each corrupt file, after the position has moved past it. A person who starts the
+	// member anyway to rescue its data thus has until the next pass.
+	OnCorruption func(error)
+	Observer     ScrubObserver
+	Logger       *slog.Logger
 }
 
-// Run scrubs until ctx is canceled or corruption is found.
+// Run scrubs until ctx is canceled.
 func (s *Scrubber) Run(ctx context.Context) {
 	p, err := s.DataDir.ReadScrubProgress()
 	if err != nil {
@@ -61,28 +68,34 @@ func (s *Scrubber) Run(ctx context.Context) {
 	if !p.CompletedAt.IsZero() {
 		s.Observer.ScrubCompleted(p.CompletedAt)
 	}
-	for delay := scrubStartDelay; sleep(ctx, max(delay, timeUntilDue(p))) == nil; {
-		err := s.scrubNextFile(ctx, &p)
-		if err != nil && !errors.Is(err, engine.ErrCorrupt) {
-			if ctx.Err() == nil && !errors.Is(err, engine.ErrClosed) { // a Raft snapshot replaces the engine
-				s.Logger.Warn("scrub failed; will retry", "error", err)
-			}
-			delay = scrubRetryDelay
+	for delay, attempts := scrubStartDelay, 0; sleep(ctx, max(delay, timeUntilDue(p))) == nil; {
+		next := p
+		err := s.scrubNextFile(ctx, &next)
+		delay = scrubRetryDelay
+		if err != nil && (ctx.Err() != nil || errors.Is(err, engine.ErrClosed)) { // a Raft snapshot replaces the engine
 			continue
 		}
-		// The position also moves past a corrupt file. A person who starts the member anyway to rescue its data
-		// then has until the next pass.
+		isCorrupt := errors.Is(err, engine.ErrCorrupt)
+		if attempts++; err != nil && !isCorrupt && attempts < maxScrubAttempts {
+			s.Logger.Warn("scrub failed; will retry", "error", err)
+			continue
+		}
+		p, delay, attempts = next, 0, 0
 		if err := s.DataDir.WriteScrubProgress(p); err != nil {
 			s.Logger.Warn("failed to save the position of the scrub", "error", err)
 		}
 		if err != nil {
-			return
+			s.Logger.Error("scrub found a file that is corrupt or cannot be read", "error", err)
+			s.Observer.ScrubFailed()
 		}
-		delay = 0
+		if isCorrupt {
+			s.OnCorruption(err)
+		}
 	}
 }
 
-// scrubNextFile verifies the file after position p and advances p. It starts and completes passes as needed.
+// scrubNextFile verifies the file after position p and advances p, even if it fails. It starts and completes passes
+// as needed.
 func (s *Scrubber) scrubNextFile(ctx context.Context, p *datadir.ScrubProgress) error {
 	if p.Group == 0 {
 		p.StartedAt, p.Group, p.BelowFile = time.Now(), state.FirstGroup, math.MaxUint64
@@ -100,12 +113,11 @@ func (s *Scrubber) scrubNextFile(ctx context.Context, p *datadir.ScrubProgress) 
 			p.Group, p.BelowFile = id, math.MaxUint64
 		}
 		number, err := engines[id].ScrubFile(p.BelowFile, pause)
-		if err != nil && !errors.Is(err, engine.ErrCorrupt) {
+		if p.BelowFile = number; err != nil {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
-		if number != 0 || err != nil {
-			p.BelowFile = number
-			return err
+		if number != 0 {
+			return nil
 		}
 	}
 	*p = datadir.ScrubProgress{StartedAt: p.StartedAt, CompletedAt: time.Now()}

@@ -23,7 +23,8 @@ const fakeFileDuration = time.Minute
 type scrubFixture struct {
 	t           *testing.T
 	dir         *datadir.Dir
-	errByFile   map[uint64]error // each error is returned once
+	errsByFile  map[uint64][]error // each error is returned once
+	failures    int
 	scrubbed    []uint64
 	completedAt time.Time
 }
@@ -44,11 +45,16 @@ func (e fakeScrubbedEngine) ScrubFile(below uint64, pause func(int) error) (uint
 		return number, err
 	}
 	e.scrubbed = append(e.scrubbed, number)
-	defer delete(e.errByFile, number)
-	return number, e.errByFile[number]
+	errs := e.errsByFile[number]
+	if len(errs) == 0 {
+		return number, nil
+	}
+	e.errsByFile[number] = errs[1:]
+	return number, errs[0]
 }
 
 func (f *scrubFixture) ScrubRead(int)               {}
+func (f *scrubFixture) ScrubFailed()                { f.failures++ }
 func (f *scrubFixture) ScrubCompleted(at time.Time) { f.completedAt = at }
 
 func testScrub(t *testing.T, test func(f *scrubFixture)) {
@@ -72,7 +78,11 @@ func (f *scrubFixture) runFor(uptime time.Duration) {
 	engines := func() map[state.GroupID]ScrubbedEngine {
 		return map[state.GroupID]ScrubbedEngine{1: fakeScrubbedEngine{f, 11, 13}, 2: fakeScrubbedEngine{f, 21, 22}}
 	}
-	(&Scrubber{DataDir: f.dir, Engines: engines, Observer: f, Logger: slog.New(slog.DiscardHandler)}).Run(ctx)
+	s := Scrubber{
+		DataDir: f.dir, Engines: engines, OnCorruption: func(error) { cancel() },
+		Observer: f, Logger: slog.New(slog.DiscardHandler),
+	}
+	s.Run(ctx)
 }
 
 // wantScrubbed checks which files were scrubbed since the previous call.
@@ -107,17 +117,21 @@ func TestScrubContinuesAcrossRestarts(t *testing.T) {
 	})
 }
 
-func TestScrubRetriesUnreadableFile(t *testing.T) {
+func TestScrubRetriesAndThenSkipsUnreadableFile(t *testing.T) {
 	testScrub(t, func(f *scrubFixture) {
-		f.errByFile = map[uint64]error{12: errors.New("input/output error"), 22: engine.ErrClosed}
+		unreadable := slices.Repeat([]error{errors.New("input/output error")}, 1000)
+		f.errsByFile = map[uint64][]error{13: unreadable[:1], 12: unreadable, 22: {engine.ErrClosed}}
 		f.runFor(time.Hour)
-		f.wantScrubbed(13, 12, 12, 11, 22, 22, 21)
+		f.wantScrubbed(13, 13, 12, 12, 12, 11, 22, 22, 21)
+		if f.failures != 1 {
+			f.t.Errorf("%d failures were reported, want 1", f.failures)
+		}
 	})
 }
 
 func TestScrubResumesAfterCorruptFile(t *testing.T) {
 	testScrub(t, func(f *scrubFixture) {
-		f.errByFile = map[uint64]error{12: engine.ErrCorrupt}
+		f.errsByFile = map[uint64][]error{12: {engine.ErrCorrupt}}
 		f.runFor(time.Hour)
 		f.wantScrubbed(13, 12)
 		f.runFor(time.Hour)

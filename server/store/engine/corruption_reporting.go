@@ -76,9 +76,9 @@ func (e *corruptionReportingEngine) ScanBounded(s Space, from, to []byte, maxRow
 	return next, e.reporter.reportIfCorrupt(err)
 }
 
+// ScrubFile reports nothing: no result depends on the file yet, so the caller decides whether to stop the member.
 func (e *corruptionReportingEngine) ScrubFile(below uint64, pause func(readBytes int) error) (uint64, error) {
-	number, err := e.engine.ScrubFile(below, pause)
-	return number, e.reporter.reportIfCorrupt(err)
+	return e.engine.ScrubFile(below, pause)
 }
 
 func (e *corruptionReportingEngine) BulkLoad(s Space, parts ...LoadPartition) error {

@@ -36,7 +36,7 @@ func (f failingEngine) ScanBounded(Space, []byte, []byte, int, func(key, value [
 
 func (f failingEngine) ScrubFile(uint64, func(int) error) (uint64, error) { return 0, f.err }
 
-// Corruption found by any method is reported. Other errors are only returned.
+// Corruption found by any read or write is reported. Other errors are only returned.
 func TestReportCorruption(t *testing.T) {
 	for _, c := range []struct {
 		err  error
@@ -65,7 +65,6 @@ func TestReportCorruption(t *testing.T) {
 			"load":        func() error { return e.BulkLoad(MetaSpace, nil) },
 			"flush":       e.Flush,
 			"defragment":  func() error { return e.Defragment(0) },
-			"scrub":       func() error { _, err := e.ScrubFile(1, nil); return err },
 			"frozen get":  func() error { _, _, err := snap.Get(MetaSpace, nil); return err },
 			"frozen scan": func() error { return snap.Scan(MetaSpace, nil, nil, nil) },
 		} {

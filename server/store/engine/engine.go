@@ -129,8 +129,8 @@ type Engine interface {
 	Defragment(rowBytes int64) error
 	// ScrubFile verifies the checksums of one of the files from which the engine reads rows: the one with the
 	// highest number less than below. Newer files have higher numbers. It returns the file's number, even if
-	// the file is corrupt, or 0 if there is no such file. It calls pause after each read, and stops if pause
-	// returns an error. It does not block other calls, and may run during Close.
+	// the file is corrupt or unreadable, or 0 if there is no such file. It calls pause after each read, and
+	// stops if pause returns an error. It does not block other calls, and may run during Close.
 	ScrubFile(below uint64, pause func(readBytes int) error) (number uint64, err error)
 	Close() error
 }
