@@ -122,7 +122,7 @@ tenants: control-plane-image ## run TENANTS (10) Kubernetes control planes on ke
 ##@ Test
 
 .PHONY: test
-test: require-go ## run the unit, contract and multi-member tests on both engines, the simulator, and the operator's envtest suite
+test: require-go ## run the unit, contract and multi-member tests on both engines, the simulator, and the operator's envtest suite; SOAK=1 adds test-soak
 	@hack/build/report.sh $(MAKE) $(FIND_ROCKSDB) test-stages
 
 # This timeout only catches a test package that hangs. Each wait in a test has its own timeout.
@@ -133,7 +133,7 @@ TEST_PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)'
 RUN_TESTS      = $(WITH_ENVTEST) SPEC_PROCESSES=4 $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
 SOAK_TESTS    := ^TestSoak
-QUICK_TESTS    = $(RUN_TESTS) -skip '$(SOAK_TESTS)|$(S3_TESTS)'
+QUICK_TESTS    = $(RUN_TESTS) -skip '$(if $(SOAK),,$(SOAK_TESTS)|)$(S3_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
 COMMAND_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
 SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup \
@@ -193,8 +193,8 @@ RELEASE_TESTS := ^TestRelease
 install-test-tools: packages kube-assets $(KUBECONFORM) $(PROMTOOL)
 
 .PHONY: test-release
-test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, conformance, demo-migration and upgrade-test
-	@hack/test/all.sh '$(MAKE) test-artifacts' '$(MAKE) test-rocksdb-versions' '$(MAKE) conformance' '$(MAKE) demo-migration' '$(MAKE) upgrade-test'
+test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, fuzz-short, conformance, demo-migration and upgrade-test
+	@hack/test/all.sh $(foreach target,test-artifacts test-rocksdb-versions fuzz-short conformance demo-migration upgrade-test,'make $(target)')
 
 .PHONY: test-artifacts
 test-artifacts: artifact-test-tools $(GOTESTSUM) ## test the release's packages and licenses, the Dockerfile, and the dashboard in a browser
@@ -278,9 +278,9 @@ conformance: build conformance-tools ## run the upstream etcd and Kubernetes tes
 	@$(CONFORMANCE) $(CONFORMANCE_SERVER) -keyspace=$(if $(KEYSPACE),true,false) -suite '$(SUITE)' -group '$(GROUP)' -run '$(RUN)'
 
 .PHONY: conformance-fast
-conformance-fast: build conformance-tools ## run the subset of the conformance suites that CI runs, on both engines
-	@$(CONFORMANCE) -server bin/metastore -engine rocksdb,memory -fast
-	@$(CONFORMANCE) -server bin/metastore -engine rocksdb,memory -fast -keyspace
+conformance-fast: build conformance-tools ## run the subset of the conformance suites that CI runs, and a smaller one in a keyspace; STORAGE_ENGINE= selects one engine for the former
+	@$(CONFORMANCE) -server bin/metastore -engine $(or $(STORAGE_ENGINE),$(BOTH_ENGINES)) -fast
+	@$(CONFORMANCE) -server bin/metastore -engine $(BOTH_ENGINES) -fast -keyspace
 
 .PHONY: clients
 clients: build ## smoke-test both engines with etcd's Go clients from v3.4 to the current version, and with two Python clients
@@ -374,11 +374,11 @@ differential: packages ## send OPS random requests to etcd and both engines and 
 bench: build ## benchmark etcd and both engines for ROUNDS rounds, and print medians and ratios; options: WORKLOAD=, MEMBERS=, DISK=, ENGINE=, PIN=1; BARE=1 adds a bare grpc-go baseline; WORKLOAD=kubernetes-pods also takes PODS=, LAST_PHASE= and TLS=1; MIB= with CGROUP= limits memory; ALONE=1 omits etcd
 	@hack/cluster/kubernetes/binaries.sh etcd
 	@go build -o bin/ ./hack/bench $(if $(BARE),./hack/bench/bare)
-	@bin/bench $(if $(ALONE),,-etcd $(METASTORE_CACHE)/kubernetes/bin/etcd) $(if $(MIB),-memory-mib $(MIB) -cgroup '$(CGROUP)') -metastore bin/metastore -engine '$(or $(ENGINE),$(BENCH_ENGINES))' \
+	@bin/bench $(if $(ALONE),,-etcd $(METASTORE_CACHE)/kubernetes/bin/etcd) $(if $(MIB),-memory-mib $(MIB) -cgroup '$(CGROUP)') -metastore bin/metastore -engine '$(or $(ENGINE),$(BOTH_ENGINES))' \
 	  -workload '$(or $(WORKLOAD),short)' -rounds $(or $(ROUNDS),5) -seconds $(or $(BENCH_SECONDS),2) -members '$(or $(MEMBERS),1)' \
 	  $(if $(BARE),-bare bin/bare) -disk '$(or $(DISK),tmpfs)' -client $(or $(CLIENT),lean) -pin=$(if $(PIN),true,false) \
 	  -last-phase '$(LAST_PHASE)' -pods $(or $(PODS),50000) -tls=$(if $(filter-out 0,$(TLS)),true,false)
-BENCH_ENGINES := rocksdb,memory
+BOTH_ENGINES := rocksdb,memory
 
 .PHONY: backup-bench
 backup-bench: build ## benchmark backing up KEYS keys, concurrent puts, and the restore compared with etcdutl and etcd; options: ROUNDS=, ENGINE=, SCRATCH= (the working directory)
