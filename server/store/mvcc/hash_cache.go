@@ -6,8 +6,8 @@ const (
 	// maxCachedHashes is the number of compaction hashes to keep, as in etcd, and of recent HashKV results.
 	maxCachedHashes = 10
 	// maxAlwaysHashedBytes is the size of the largest store that a compaction hashes without
-	// EnableCompactionHashes. Reading that much takes milliseconds.
-	maxAlwaysHashedBytes = 4 << 20
+	// EnableCompactionHashes. The scan yields to requests, so a larger one would delay compactions under load.
+	maxAlwaysHashedBytes = 1 << 20
 )
 
 // KVHash is the hash of the rows up to Rev, computed when the compact revision was CompactRev.

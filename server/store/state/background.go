@@ -43,7 +43,7 @@ func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (mo
 // backgroundRowsPerWrittenRow is how many rows of background work a keyspace does for each row that its clients
 // write. With a fixed amount per turn, a saturated member, which applies many writes between two turns, would
 // never finish a compaction or a large delete before the next one is due.
-const backgroundRowsPerWrittenRow = 2
+const backgroundRowsPerWrittenRow = 4
 
 // runBackgroundTurn runs one backgroundStep, and as many more as it takes to outpace the writes since the
 // keyspace's previous turn. A turn in which the work has to wait is lost, so that a long wait is not followed by a
