@@ -218,7 +218,10 @@ test-system: ## run the installation tests, short versions of faults, overload, 
 .PHONY: test-system-stages
 test-system-stages: test-packages $(GOTESTSUM) $(S3_SERVER)
 	@git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null && $(MAKE) $(RELEASED_SERVER) || [ $$? = 128 ] || exit 1
-	@hack/test/beside.sh '$(MAKE) test-install' '$(MAKE) test-members'
+	@hack/test/beside.sh '$(MAKE) test-install' "hack/test/beside.sh '$(MAKE) test-s3' '$(MAKE) test-members'"
+
+.PHONY: test-s3
+test-s3: packages $(GOTESTSUM) $(S3_SERVER)
 	@$(STAGE) 'test: backups to S3' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(S3_TESTS)' ./server/cmd/metastore
 # `make test` skips these tests, because they need an S3 server that takes minutes to build.
 S3_TESTS := TestBackup.*S3
