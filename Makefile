@@ -350,7 +350,7 @@ RACE ?= ./api/... ./hack/... ./operator/... ./server/...
 
 .PHONY: metamorphic
 metamorphic: packages ## check that OPS operations generated from SEED return the same responses across engines, settings, crashes and snapshots
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/raft/replica -run 'TestMetamorphic$$' -v -timeout 0 -count=1 -metamorphic.ops=$(OPS) -metamorphic.seed=$(SEED)
+	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/raft/raftgroup -run 'TestMetamorphic$$' -v -timeout 0 -count=1 -metamorphic.ops=$(OPS) -metamorphic.seed=$(SEED)
 OPS  ?= 1000000
 SEED ?= 0
 

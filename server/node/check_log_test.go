@@ -8,7 +8,7 @@ import (
 
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/raft/peer"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk"
@@ -37,7 +37,7 @@ func TestCheckReportsTheTermOfTheLastEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	for group, term := range map[state.GroupID]uint64{1: 70, 2: 80} {
-		log := replica.GroupLog(n.storage.WAL, group)
+		log := raftgroup.GroupLog(n.storage.WAL, group)
 		hard := log.HardState()
 		hard.Term = new(term + 5)
 		last := &raftpb.Entry{Index: new(log.LastIndex() + 1), Term: &term}

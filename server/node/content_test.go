@@ -21,7 +21,7 @@ import (
 	"metastore.io/metastore/server/node/metrics"
 	"metastore.io/metastore/server/node/sizing"
 	"metastore.io/metastore/server/node/storage"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/engine/rocksdb"
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
@@ -268,17 +268,17 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 	check(err)
 	s := storage.New(dir, storage.Options{Config: &c, ResourceBudgets: sizing.New(&c), Metrics: metrics.New()})
 	check(s.Open())
-	check(replica.ReconcileLogWithState(s.WAL, s.FirstGroupStateMachine()))
+	check(raftgroup.ReconcileLogWithState(s.WAL, s.FirstGroupStateMachine()))
 	snap, err := s.FirstGroupStateMachine().Snapshot()
 	check(err)
 	stream, err := os.Create(filepath.Join(t.TempDir(), "stream"))
 	check(err)
-	check(replica.WriteSnapshot(stream, state.MaxSupportedFeatureLevel, group, snap.Index, snap.Term, snap))
+	check(raftgroup.WriteSnapshot(stream, state.MaxSupportedFeatureLevel, group, snap.Index, snap.Term, snap))
 	_, err = stream.Seek(0, 0)
 	check(err)
 	imp, err := s.FirstGroup.Engines.BeginImport()
 	check(err)
-	_, _, err = replica.ReadSnapshot(stream, group, imp.Engine)
+	_, _, err = raftgroup.ReadSnapshot(stream, group, imp.Engine)
 	check(errors.Join(err, snap.Close(), stream.Close()))
 	check(imp.Activate())
 	check(errors.Join(s.Close(), imp.Engine.Close()))

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
 )
@@ -113,7 +113,7 @@ func measureGroupSize(h *driver.Driver) groupSize {
 
 // GroupStatus returns the status of each Raft group. It corrects the size of the first group, whose engine
 // reports the combined size of all groups.
-func (k keyspaceRegistry) GroupStatus() []replica.GroupStatus {
+func (k keyspaceRegistry) GroupStatus() []raftgroup.GroupStatus {
 	all := k.Groups.GroupStatus()
 	for i := range all {
 		if all[i].GroupID == state.FirstGroup {

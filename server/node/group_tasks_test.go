@@ -16,7 +16,7 @@ import (
 
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
@@ -125,7 +125,7 @@ func changeStored(t *testing.T, c config.Config) {
 	if c.StorageEngine == config.EngineRocksDB {
 		opener = rocksdb.Opener{Logger: slog.New(slog.DiscardHandler)}
 	}
-	_, e, err := replica.OpenEngines(disk.OS(), filepath.Join(c.DataDir, "engine-2"), opener)
+	_, e, err := raftgroup.OpenEngines(disk.OS(), filepath.Join(c.DataDir, "engine-2"), opener)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,7 +36,7 @@ func (p peerHandler) RecordPeerURLs(id uint64, urls []string) {
 	p.Driver.LearnURLs(id, urls)
 }
 
-// openGroup opens the local replica of an existing Raft group and starts its driver.
+// openGroup opens this member's part of an existing Raft group and starts its driver.
 func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 	g, err := n.storage.OpenGroup(i)
 	if err != nil {

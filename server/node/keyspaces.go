@@ -8,7 +8,7 @@ import (
 
 	"metastore.io/metastore/server/node/corruption"
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
@@ -26,7 +26,7 @@ func (k keyspaceRegistry) BackendFor(s *state.Keyspace) rpc.Backend {
 type keyspaceView interface {
 	corruption.KeyspaceView
 	// Status returns the status of the Raft group that stores the keyspace.
-	Status() replica.Status
+	Status() raftgroup.Status
 	// Info returns the keyspace's metadata, such as its name and settings.
 	Info() *state.KeyspaceInfo
 }
@@ -68,9 +68,9 @@ func shouldPurgeDeletedKeyspaceEarly(size engine.SpaceUsage, quotaBytes int64, i
 
 // anyKeyspacePurged reports whether a keyspace was purged between two listings of the soft-deleted keyspaces.
 // It compares the whole lists, because keyspaces are not always purged in the order of their deletion.
-func anyKeyspacePurged(previous, current []replica.SoftDeletedKeyspace) bool {
-	return slices.ContainsFunc(previous, func(b replica.SoftDeletedKeyspace) bool {
-		return !slices.ContainsFunc(current, func(k replica.SoftDeletedKeyspace) bool { return k.ID == b.ID })
+func anyKeyspacePurged(previous, current []raftgroup.SoftDeletedKeyspace) bool {
+	return slices.ContainsFunc(previous, func(b raftgroup.SoftDeletedKeyspace) bool {
+		return !slices.ContainsFunc(current, func(k raftgroup.SoftDeletedKeyspace) bool { return k.ID == b.ID })
 	})
 }
 
@@ -82,7 +82,7 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 	tick := time.NewTicker(keyspaceCleanupInterval)
 	defer tick.Stop()
 	lastPurge := time.Now()
-	var deleted []replica.SoftDeletedKeyspace
+	var deleted []raftgroup.SoftDeletedKeyspace
 	for n.waitForTick(ctx, tick) {
 		if err := n.raftGroups.AbortOrphanedImports(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to remove an abandoned keyspace import", "error", err)

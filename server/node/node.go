@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/node/storage"
 	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/peer"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc"
 	"metastore.io/metastore/server/store/engine/rocksdb"
 	"metastore.io/metastore/server/store/state"
@@ -206,7 +206,7 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 }
 
 // newDriverConfig returns the configuration for a Raft group's driver.
-func (n *Node) newDriverConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
+func (n *Node) newDriverConfig(id state.GroupID, engines *raftgroup.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
 	marker := n.dataDir.Metadata()
 	cluster, member, _ := marker.ParseClusterAndMemberID() // Startup has already validated these IDs.
 	heartbeat := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond

@@ -14,7 +14,7 @@ import (
 
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
@@ -220,9 +220,9 @@ func TestShouldPurgeEarly(t *testing.T) {
 
 // Any soft-deleted keyspace can be the one that was purged, not only the oldest.
 func TestAnyPurged(t *testing.T) {
-	var all []replica.SoftDeletedKeyspace
+	var all []raftgroup.SoftDeletedKeyspace
 	for id := state.KeyspaceID(20); id < 23; id++ {
-		all = append(all, replica.SoftDeletedKeyspace{KeyspaceInfo: state.KeyspaceInfo{ID: id}})
+		all = append(all, raftgroup.SoftDeletedKeyspace{KeyspaceInfo: state.KeyspaceInfo{ID: id}})
 	}
 	if anyKeyspacePurged(nil, all) || anyKeyspacePurged(all[:2], all) {
 		t.Error("a keyspace that was only just deleted counts as ended")

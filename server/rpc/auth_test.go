@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -171,7 +171,7 @@ func TestAnonymousRequestsAreRejected(t *testing.T) {
 // If a token is newer than this member's state, the member catches up before it rejects the token.
 func TestTokenFromAnotherMember(t *testing.T) {
 	a := serveAuthed(t, auth.TokenScheme{})
-	a.setFail(replica.ErrNoLeader)
+	a.setFail(raftgroup.ErrNoLeader)
 	ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, "x.999999")
 	_, err := a.kv.Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
 	wantErr(t, "without a leader", err, rpctypes.ErrGRPCNoLeader)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
@@ -19,7 +19,7 @@ type Backend interface {
 	Propose(ctx context.Context, c state.Command) (r state.CommandResult, term uint64, err error)
 	// ProposeAsync is the asynchronous form of Propose. It passes the outcome to receiver exactly once. The
 	// caller allocates w, and can stop waiting for the proposal by calling w.Cancel.
-	ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error
+	ProposeAsync(w *raftgroup.ProposalWaiter, c state.Command, receiver raftgroup.ReplyReceiver) error
 	// ReadBarrier blocks until Keyspace contains every write that any member acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
 	// CanReadNow reports whether ReadBarrier would return immediately.
@@ -37,7 +37,7 @@ type Backend interface {
 	Info() *state.KeyspaceInfo
 	// Defragment releases unused space to the operating system.
 	Defragment() error
-	Status() replica.Status
+	Status() raftgroup.Status
 	// LastLogPosition returns the index and term of the last entry in this member's Raft log, committed or not.
 	LastLogPosition() (index, term uint64)
 	// ChangeMembers proposes a membership change and returns the member list once this member has applied it.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/engine/memory"
 	"metastore.io/metastore/server/store/lease"
@@ -52,7 +52,7 @@ type member struct {
 
 	mu      sync.Mutex // stands in for the apply goroutine
 	index   uint64
-	status  replica.Status
+	status  raftgroup.Status
 	changed chan struct{}
 	// old is set while the member has not yet caught up after its start. The channel current is closed once
 	// it has.
@@ -88,7 +88,7 @@ func newMember(t testing.TB, o watch.Options) *member {
 	m.Leases().Promote(time.Now(), 0)
 	return &member{
 		m: m, hub: watch.NewHub(m.KV(), o), index: 1, changed: make(chan struct{}), current: make(chan struct{}),
-		status: replica.Status{ClusterID: testCluster, ID: testMember, LeaderID: testMember, Term: 5, CommitIndex: 1, AppliedIndex: 1, LeaderChangeCount: 1},
+		status: raftgroup.Status{ClusterID: testCluster, ID: testMember, LeaderID: testMember, Term: 5, CommitIndex: 1, AppliedIndex: 1, LeaderChangeCount: 1},
 	}
 }
 
@@ -134,13 +134,13 @@ func assertMayBlock(ctx context.Context) {
 	}
 }
 
-func (b *member) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
-	if err := replica.NewProposalTracker(state.ProposerID{}).AddAsync(w, c, receiver); err != nil {
+func (b *member) ProposeAsync(w *raftgroup.ProposalWaiter, c state.Command, receiver raftgroup.ReplyReceiver) error {
+	if err := raftgroup.NewProposalTracker(state.ProposerID{}).AddAsync(w, c, receiver); err != nil {
 		return err
 	}
 	go func() {
 		r, _, err := b.Propose(context.Background(), c)
-		w.Cancel(replica.ProposalReply{CommandResult: r, Err: err})
+		w.Cancel(raftgroup.ProposalReply{CommandResult: r, Err: err})
 	}()
 	return nil
 }
@@ -187,7 +187,7 @@ func (b *member) Info() *state.KeyspaceInfo { return b.m.Info() }
 func (b *member) Defragment() error         { return b.m.Defragment() }
 func (b *member) Hub() *watch.Hub           { return b.hub }
 
-func (b *member) Status() replica.Status {
+func (b *member) Status() raftgroup.Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.status
@@ -214,7 +214,7 @@ func (b *member) MoveLeader(_ context.Context, target uint64) error {
 	if b.Status().LeaderID == target {
 		return nil
 	}
-	return replica.ErrLeaderTransferTimeout
+	return raftgroup.ErrLeaderTransferTimeout
 }
 
 func (b *member) MemberFeatureLevels(context.Context) (levels []state.MemberFeatureLevels) {
@@ -258,7 +258,7 @@ func (b *member) LeaderChanged() <-chan struct{} {
 }
 
 // set changes the Raft status that the member reports.
-func (b *member) set(change func(*replica.Status)) {
+func (b *member) set(change func(*raftgroup.Status)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	leader := b.status.LeaderID

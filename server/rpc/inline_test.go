@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/watch"
@@ -182,7 +182,7 @@ func TestReadsThatWaitForABarrier(t *testing.T) {
 	if resp, err := get(); err != nil || len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != budget.MaxBudgetExemptBytes {
 		t.Errorf("a large pair: %v", err)
 	}
-	s.setFail(replica.ErrTimeout)
+	s.setFail(raftgroup.ErrTimeout)
 	if _, err := get(); status.Code(err) != codes.Unavailable {
 		t.Errorf("after a failed barrier: %v", err)
 	}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/rpcerr"
@@ -18,7 +18,7 @@ type pendingAsyncWrite struct {
 	callInfo       unaryCallInfo
 	deferredCall   *grpcserver.DeferredCall
 	commandKind    state.CommandKind
-	proposalWaiter replica.ProposalWaiter
+	proposalWaiter raftgroup.ProposalWaiter
 }
 
 // proposeWriteAsync proposes the RPC's command without waiting for the result; pendingAsyncWrite.Receive
@@ -29,7 +29,7 @@ func (c *unaryCall) proposeWriteAsync() {
 	err := c.server.backend.ProposeAsync(&w.proposalWaiter, state.Command{Kind: c.commandKind, Caller: c.callerIdentity, Body: c.encodedRequest}, w)
 	unaryCallPool.Put(c)
 	if err != nil {
-		w.Receive(replica.ProposalReply{Err: err})
+		w.Receive(raftgroup.ProposalReply{Err: err})
 		return
 	}
 	w.deferredCall.NotifyOnCancel(w)
@@ -37,12 +37,12 @@ func (c *unaryCall) proposeWriteAsync() {
 
 // OnCancel implements grpcserver.CancelListener.
 func (w *pendingAsyncWrite) OnCancel() {
-	w.proposalWaiter.Cancel(replica.ProposalReply{Err: context.Canceled})
+	w.proposalWaiter.Cancel(raftgroup.ProposalReply{Err: context.Canceled})
 }
 
-// Receive implements replica.ReplyReceiver. It runs on the goroutine that applies Raft entries, which other
+// Receive implements raftgroup.ReplyReceiver. It runs on the goroutine that applies Raft entries, which other
 // RPCs wait for, so it leaves large responses and slow-request logging to another goroutine.
-func (w *pendingAsyncWrite) Receive(r replica.ProposalReply) {
+func (w *pendingAsyncWrite) Receive(r raftgroup.ProposalReply) {
 	c := unaryCallPool.Get().(*unaryCall)
 	// No memory is reserved here, because only small responses are sent from this goroutine.
 	*c = unaryCall{unaryCallInfo: w.callInfo, inlineCallState: inlineCallState{deferredCall: w.deferredCall}}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/auth"
@@ -47,7 +47,7 @@ func (l *racingMember) Propose(ctx context.Context, c state.Command) (state.Comm
 		do()
 	}
 	if l.left--; l.left < 0 {
-		return state.CommandResult{}, 0, replica.ErrStopped
+		return state.CommandResult{}, 0, raftgroup.ErrStopped
 	}
 	return l.member.Propose(ctx, c)
 }

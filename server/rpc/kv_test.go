@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/watch"
 	"metastore.io/metastore/server/sys/pace"
 
@@ -117,7 +117,7 @@ func TestReadsAskForWhatTheyNeed(t *testing.T) {
 	if now, _ := s.m.AppliedIndexAndTerm(); now == index {
 		t.Error("a nested transaction was not proposed")
 	}
-	s.setFail(replica.ErrTimeout)
+	s.setFail(raftgroup.ErrTimeout)
 	if _, err := c.Get(ctx, "a", clientv3.WithSerializable()); err != nil {
 		t.Errorf("serializable get without a quorum: %v", err)
 	}

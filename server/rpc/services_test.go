@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -118,11 +118,11 @@ func TestMaintenance(t *testing.T) {
 	if hc.Status != healthpb.HealthCheckResponse_SERVING {
 		t.Errorf("health %v", hc)
 	}
-	s.set(func(r *replica.Status) { r.LeaderID = 7 })
+	s.set(func(r *raftgroup.Status) { r.LeaderID = 7 })
 	if _, err := c.MoveLeader(ctx, testMember); !errors.Is(err, rpctypes.ErrNotLeader) {
 		t.Errorf("move leader on a follower: %v", err)
 	}
-	s.set(func(r *replica.Status) { r.LeaderID = 0 })
+	s.set(func(r *raftgroup.Status) { r.LeaderID = 0 })
 	if st := must[*clientv3.StatusResponse](t)(c.Status(ctx, s.addr)); !slices.Equal(st.Errors, []string{"etcdserver: no leader"}) {
 		t.Errorf("errors %q", st.Errors)
 	}
@@ -161,14 +161,14 @@ func TestHTTP(t *testing.T) {
 	check("/readyz/non_learner?verbose", 200, "[+]non_learner ok\nok")
 	check("/nothing", 404, "404 page not found")
 
-	b.set(func(st *replica.Status) { st.IsLearner = true })
+	b.set(func(st *raftgroup.Status) { st.IsLearner = true })
 	check("/readyz/non_learner", 503, "[-]non_learner failed: not supported for learner")
 	check("/readyz?exclude=non_learner", 200, "ok")
-	b.set(func(st *replica.Status) { st.IsLearner, st.LeaderID = false, 0 })
+	b.set(func(st *raftgroup.Status) { st.IsLearner, st.LeaderID = false, 0 })
 	check("/health", 503, `{"health":"false","reason":"RAFT NO LEADER"}`)
 	check("/health?serializable=true", 200, healthy)
-	b.set(func(st *replica.Status) { st.LeaderID = testMember })
-	b.setFail(replica.ErrTimeout)
+	b.set(func(st *raftgroup.Status) { st.LeaderID = testMember })
+	b.setFail(raftgroup.ErrTimeout)
 	check("/health", 503, `{"health":"false","reason":"RANGE ERROR:etcdserver: request timed out"}`)
 	check("/readyz/linearizable_read", 503, "[-]linearizable_read failed: etcdserver: request timed out")
 	check("/livez", 200, "ok")

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
@@ -224,7 +224,7 @@ func TestStreamsThatRequireALeader(t *testing.T) {
 	if r, err := alive.Recv(); err != nil || r.TTL != 0 {
 		t.Fatalf("keep-alive of an unknown lease: %v, %v", r, err)
 	}
-	s.set(func(st *replica.Status) { st.LeaderID = 0 })
+	s.set(func(st *raftgroup.Status) { st.LeaderID = 0 })
 	if _, err := needs.Recv(); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
 		t.Errorf("watch ended with %v", err)
 	}
@@ -245,7 +245,7 @@ func TestStreamsThatRequireALeader(t *testing.T) {
 
 func TestLearner(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
-	s.set(func(st *replica.Status) { st.IsLearner = true })
+	s.set(func(st *raftgroup.Status) { st.IsLearner = true })
 	ctx, c := t.Context(), s.client
 	must[*clientv3.GetResponse](t)(c.Get(ctx, "a", clientv3.WithSerializable()))
 	if st := must[*clientv3.StatusResponse](t)(c.Status(ctx, s.addr)); !st.IsLearner {

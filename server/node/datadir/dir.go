@@ -23,7 +23,7 @@ import (
 //	LOCK      held while a process is using the directory
 //	MARKER    identifies the owner; two lines: JSON, and its CRC32C in hexadecimal
 //	log/      the WAL, and the files that corruption_record.go and scrub_progress.go describe
-//	engine/   the engines of the first Raft group; see replica.Engines
+//	engine/   the engines of the first Raft group; see raftgroup.Engines
 //	engine-N/ the engines of group N
 //	tmp/      temporary files for transfers; removed at every start
 //	member/   a placeholder for scripts written for etcd; see placeholder.go

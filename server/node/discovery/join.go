@@ -131,7 +131,7 @@ func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, e
 //
 // A learner may, because it never votes. So may one of exactly two voters: the other voter has every
 // committed entry, and could not remove this member anyway, because a removal needs both votes. Either way,
-// the member still stops with replica.ErrDataLost if the leader knows that it had log entries.
+// the member still stops with raftgroup.ErrDataLost if the leader knows that it had log entries.
 func canRejoinWithoutData(m peer.MemberInfo, members []peer.MemberInfo) bool {
 	voters := 0
 	for _, other := range members {

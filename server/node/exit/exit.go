@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
@@ -47,9 +47,9 @@ func WithCode(err error) error {
 	switch {
 	case errors.As(err, &exitErr):
 		return err
-	case errors.Is(err, engine.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, replica.ErrLogInconsistent):
+	case errors.Is(err, engine.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, raftgroup.ErrLogInconsistent):
 		return Errorf(DataCorrupt, "%w; this member cannot start from its data: replace it", err)
-	case errors.Is(err, replica.ErrDataLost):
+	case errors.Is(err, raftgroup.ErrDataLost):
 		return Errorf(DataLost, "%w; remove the member from the cluster and add it again", err)
 	case errors.Is(err, state.ErrUnknownCommand), errors.Is(err, state.ErrUnsupportedFeatureLevel):
 		return Errorf(VersionTooOld, "%w; run a newer version", err)

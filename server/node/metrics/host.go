@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
@@ -100,7 +100,7 @@ func (m driverMetrics) ObserveExpiredLeases(_ state.KeyspaceID, _ uint64, leases
 
 // promoteFailureLabel returns the label value for a failed promotion. The set of values is small and fixed.
 func promoteFailureLabel(err error) string {
-	for _, known := range []error{replica.ErrLearnerNotReady, state.ErrMemberNotFound, state.ErrNotLearner, replica.ErrUnhealthyCluster, replica.ErrTimeout} {
+	for _, known := range []error{raftgroup.ErrLearnerNotReady, state.ErrMemberNotFound, state.ErrNotLearner, raftgroup.ErrUnhealthyCluster, raftgroup.ErrTimeout} {
 		if errors.Is(err, known) {
 			return known.Error()
 		}

@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/node/discovery"
 	"metastore.io/metastore/server/node/exit"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
@@ -37,7 +37,7 @@ func (s *Storage) Bootstrap(id discovery.MemberIdentity) error {
 // term.
 func (s *Storage) initRaftLog(id state.GroupID, at mvcc.AppliedEntryID) error {
 	err := s.WAL.Append([]wal.Write{{
-		GroupID:   replica.GroupLog(s.WAL, id).ID(),
+		GroupID:   raftgroup.GroupLog(s.WAL, id).ID(),
 		ResetTo:   &wal.Position{Index: at.Index, Term: at.Term},
 		HardState: &raftpb.HardState{Term: &at.Term, Commit: &at.Index},
 	}})
@@ -61,7 +61,7 @@ func (s *Storage) Recover() error {
 	if err := s.RecordFeatureLevel(s.FirstGroup.initialStateMachine.FeatureLevel()); err != nil {
 		return err
 	}
-	return replica.ReconcileLogWithState(s.WAL, s.FirstGroup.initialStateMachine)
+	return raftgroup.ReconcileLogWithState(s.WAL, s.FirstGroup.initialStateMachine)
 }
 
 // RecordFeatureLevel records in the data directory's MARKER file a feature level that the cluster uses or is

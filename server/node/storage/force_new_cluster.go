@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/node/exit"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/state"
 )
@@ -82,8 +82,8 @@ func (s *Storage) ForceNewCluster() (err error) {
 
 // replayAllWALEntries applies all WAL entries of m's Raft group to m, including the uncommitted ones.
 func replayAllWALEntries(all *wal.Log, m *state.Machine) error {
-	log := replica.GroupLog(all, m.Group())
-	return replica.ReplayLog(log, m, log.LastIndex())
+	log := raftgroup.GroupLog(all, m.Group())
+	return raftgroup.ReplayLog(log, m, log.LastIndex())
 }
 
 // replayGroupLogForForceNewCluster applies all local log entries of a Raft group other than the first, and checks that
@@ -116,7 +116,7 @@ func (s *Storage) bootstrapMissingGroups(first *state.Machine, others []*state.M
 		s.opts.Config.Logger.Error("this member never received the data of a Raft group; "+
 			"that group's keyspaces will start empty", "group", m.Group())
 		// Write a term first, because recovery rejects a state machine whose log is empty.
-		if log := replica.GroupLog(s.WAL, m.Group()); raft.IsEmptyHardState(log.HardState()) {
+		if log := raftgroup.GroupLog(s.WAL, m.Group()); raft.IsEmptyHardState(log.HardState()) {
 			hard := &raftpb.HardState{Term: new(state.BootstrapEntry.Term)}
 			if err := s.WAL.Append([]wal.Write{{GroupID: log.ID(), HardState: hard}}); err != nil {
 				return fmt.Errorf("group %d: %w", m.Group(), err)
@@ -200,7 +200,7 @@ func (s *Storage) forceSingleMemberGroup(m *state.Machine, self uint64) error {
 	if _, err := m.Flush(); err != nil {
 		return err
 	}
-	log := replica.GroupLog(s.WAL, m.Group())
+	log := raftgroup.GroupLog(s.WAL, m.Group())
 	index, term := m.AppliedIndexAndTerm()
 	hard := log.HardState()
 	hard.Commit = &index

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
 )
@@ -12,7 +12,7 @@ import (
 // GroupStorage holds the storage engine and the state machine of one Raft group. All groups share the WAL,
 // but each has its own engine.
 type GroupStorage struct {
-	Engines *replica.Engines
+	Engines *raftgroup.Engines
 	// initialStateMachine is the state machine that was opened from disk. Installing a Raft snapshot replaces
 	// it, so once the group is running, get the current one from stateMachineOwner.
 	initialStateMachine *state.Machine
@@ -66,7 +66,7 @@ func (s *Storage) openGroupEngine(g *GroupStorage, id state.GroupID) (o state.Op
 		s.opts.Config.Logger.Warn("the RocksDB engines will exceed their shared memory budget until the next restart", "error", err)
 	}
 	var e engine.Engine
-	if g.Engines, e, err = replica.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(id), s.newEngineOpener(id)); err != nil {
+	if g.Engines, e, err = raftgroup.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(id), s.newEngineOpener(id)); err != nil {
 		return o, err
 	}
 	// Make the group's new engine directory durable. Otherwise a power failure could lose the directory while
@@ -85,7 +85,7 @@ func (s *Storage) recoverGroup(m *state.Machine, i state.GroupInfo) error {
 	if err := s.bootstrapGroup(m, i); err != nil {
 		return err
 	}
-	return replica.ReconcileLogWithState(s.WAL, m)
+	return raftgroup.ReconcileLogWithState(s.WAL, m)
 }
 
 // FirstGroupStateMachine returns the current state machine of the first group.
@@ -96,7 +96,7 @@ func (s *Storage) FirstGroupStateMachine() *state.Machine { return s.FirstGroup.
 //
 // An empty log means that this member has never participated in the group, so it cannot have lost any state.
 func (s *Storage) bootstrapGroup(m *state.Machine, i state.GroupInfo) error {
-	log := replica.GroupLog(s.WAL, i.ID)
+	log := raftgroup.GroupLog(s.WAL, i.ID)
 	applied, _ := m.AppliedIndexAndTerm()
 	if log.HardState() != nil || log.LastIndex() > 0 || applied > state.BootstrapEntry.Index {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/node/metrics"
 	"metastore.io/metastore/server/node/sizing"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/engine"
@@ -36,7 +36,7 @@ type Options struct {
 	WrapEngineOpener func(id state.GroupID, base engine.Opener) engine.Opener
 	// OpenStateMachine, if not nil, replaces the default function that opens each Raft group's state machine.
 	// If it returns both a state machine and an error, Storage.Close closes that state machine.
-	OpenStateMachine func(*replica.Engines, state.Options) (*state.Machine, error)
+	OpenStateMachine func(*raftgroup.Engines, state.Options) (*state.Machine, error)
 }
 
 // Storage holds a member's open data directory, WAL and storage engines. FirstGroupStateMachine,
@@ -75,11 +75,11 @@ func (s *Storage) openWALAndFirstGroupEngine() (e engine.Engine, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the WAL: %w", err)
 	}
-	s.FirstGroup.Engines, e, err = replica.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(state.FirstGroup), s.newEngineOpener(state.FirstGroup))
+	s.FirstGroup.Engines, e, err = raftgroup.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(state.FirstGroup), s.newEngineOpener(state.FirstGroup))
 	return e, err
 }
 
-func (s *Storage) openStateMachine(engines *replica.Engines, o state.Options) (*state.Machine, error) {
+func (s *Storage) openStateMachine(engines *raftgroup.Engines, o state.Options) (*state.Machine, error) {
 	if err := engines.CleanupErr; err != nil {
 		s.opts.Config.Logger.Warn("failed to remove obsolete storage engine data; will retry at the next start", "error", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/raft/driver/admission"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -29,7 +29,7 @@ func (d *Driver) Admit(term uint64) {
 	d.peerDirectory.connectionsDisabled = false
 	d.peerDirectory.mu.Unlock()
 	d.updateTransportPeers()
-	d.inbox.scheduleCallback(func(*replica.Replica) error {
+	d.inbox.scheduleCallback(func(*raftgroup.Group) error {
 		if !d.admissionGate.awaitingAdmission {
 			return nil
 		}

@@ -37,7 +37,7 @@ func (d *Driver) checkCaughtUp() {
 		return
 	}
 	if c.firstReadResultCh == nil {
-		read, err := d.replica.Reads.Add()
+		read, err := d.raftGroup.Reads.Add()
 		if err != nil {
 			return // the driver is stopping
 		}

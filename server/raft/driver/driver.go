@@ -1,5 +1,5 @@
-// Package driver runs the Raft groups of a member. Package replica contains the Raft logic but no goroutines
-// or timers; a Driver supplies both for one group, and moves work between the replica, the WAL, the state
+// Package driver runs the Raft groups of a member. Package raftgroup contains the Raft logic but no goroutines
+// or timers; a Driver supplies both for one group, and moves work between the Raft group, the WAL, the state
 // machine and the peer transport. Package node creates the drivers, package rpc sends them requests, and
 // package peer delivers Raft messages to them.
 //
@@ -45,7 +45,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/raft/driver/retention"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
@@ -76,9 +76,9 @@ type Log interface {
 	Group(id wal.GroupID) *wal.Group
 }
 
-// Applier applies committed entries to the state machine. *replica.Applier implements it.
+// Applier applies committed entries to the state machine. *raftgroup.Applier implements it.
 type Applier interface {
-	Apply(entries *replica.ApplyBatch) (replica.ApplyResult, error)
+	Apply(entries *raftgroup.ApplyBatch) (raftgroup.ApplyResult, error)
 	HandleSnapshotInstalled(index uint64)
 }
 
@@ -111,7 +111,7 @@ type Config struct {
 	// none.
 	LastNonVotingTerm uint64
 	Log               Log
-	Engines           *replica.Engines
+	Engines           *raftgroup.Engines
 	StateMachine      *state.Machine
 	WatchHub          *watch.Hub
 	Logger            *slog.Logger
@@ -137,7 +137,7 @@ type Config struct {
 	// WrapApplier, if set, wraps the applier. The simulator uses it to observe applied entries.
 	WrapApplier func(Applier) Applier
 	// WrapEventSink, if set, wraps the receiver of all keyspaces' events. The simulator uses it to observe them.
-	WrapEventSink func(replica.WatchEventSink) replica.WatchEventSink
+	WrapEventSink func(raftgroup.WatchEventSink) raftgroup.WatchEventSink
 
 	// TickInterval is the heartbeat interval.
 	TickInterval               time.Duration
@@ -181,11 +181,11 @@ type Driver struct {
 	transport PeerTransport
 	// groupLog is this group's part of Config.Log.
 	groupLog            *wal.Group
-	replica             *replica.Replica
+	raftGroup           *raftgroup.Group
 	applier             Applier
 	stateMachine        atomic.Pointer[state.Machine]
 	inbox               raftInbox
-	appendQueue         goroutineWorkQueue[*replica.AppendBatch]
+	appendQueue         goroutineWorkQueue[*raftgroup.AppendBatch]
 	applyQueue          goroutineWorkQueue[applyJob]
 	compactionScanQueue goroutineWorkQueue[*state.BackgroundScan]
 
@@ -247,7 +247,7 @@ type Driver struct {
 	memberChangeMu sync.Mutex
 }
 
-// New creates a driver and restores its replica from the WAL and the state machine. Nothing runs until Start
+// New creates a driver and restores its Raft group from the WAL and the state machine. Nothing runs until Start
 // is called.
 func New(cfg Config) (*Driver, error) {
 	if cfg.Observer == nil {
@@ -268,12 +268,12 @@ func New(cfg Config) (*Driver, error) {
 	if cfg.MinKeysForIndexCheckpoint == 0 {
 		cfg.MinKeysForIndexCheckpoint = defaultMinCheckpointKeys
 	}
-	d := &Driver{cfg: cfg, groupLog: replica.GroupLog(cfg.Log, cfg.GroupID), lastMessageTickByMember: map[uint64]uint64{}, hashKVSemaphore: make(chan struct{}, 1), heartbeatMonitor: heartbeatMonitor{interval: cfg.TickInterval}, compactionTimer: compactionTimer{observer: cfg.Observer, logger: cfg.Logger}}
+	d := &Driver{cfg: cfg, groupLog: raftgroup.GroupLog(cfg.Log, cfg.GroupID), lastMessageTickByMember: map[uint64]uint64{}, hashKVSemaphore: make(chan struct{}, 1), heartbeatMonitor: heartbeatMonitor{interval: cfg.TickInterval}, compactionTimer: compactionTimer{observer: cfg.Observer, logger: cfg.Logger}}
 	d.admissionGate = admissionGate{awaitingAdmission: cfg.NeedsAdmission, lastNonVotingTerm: cfg.LastNonVotingTerm}
 	d.peerDirectory.connectionsDisabled = cfg.NeedsAdmission
 	d.stateMachine.Store(cfg.StateMachine)
 	d.ctx, d.cancel = context.WithCancelCause(context.Background())
-	r, err := replica.New(replica.Config{
+	r, err := raftgroup.New(raftgroup.Config{
 		ID: cfg.ID, ClusterID: cfg.ClusterID, Log: d.groupLog, StateMachine: &d.stateMachine,
 		IncarnationID: cfg.IncarnationID, ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: 1,
 		PreVote: cfg.PreVote, MaxPendingProposalBytes: cfg.MaxPendingProposalBytes, Logger: cfg.Logger,
@@ -281,8 +281,8 @@ func New(cfg Config) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.replica, d.startupCommitIndex = r, r.Status().CommitIndex
-	events := replica.WatchEventSink(groupEventRouter{cfg.EventSink, &cfg.Groups.watchHubs})
+	d.raftGroup, d.startupCommitIndex = r, r.Status().CommitIndex
+	events := raftgroup.WatchEventSink(groupEventRouter{cfg.EventSink, &cfg.Groups.watchHubs})
 	if cfg.WrapEventSink != nil {
 		events = cfg.WrapEventSink(events)
 	}
@@ -331,7 +331,7 @@ func (d *Driver) Done() <-chan struct{} { return d.ctx.Done() }
 
 // Err returns the failure that stopped the driver. It is nil while the driver runs and after Close.
 func (d *Driver) Err() error {
-	if err := context.Cause(d.ctx); !errors.Is(err, replica.ErrStopped) {
+	if err := context.Cause(d.ctx); !errors.Is(err, raftgroup.ErrStopped) {
 		return err
 	}
 	return nil
@@ -341,7 +341,7 @@ func (d *Driver) Err() error {
 // Config.StateMachine.
 func (d *Driver) Close() {
 	d.cfg.Groups.watchHubs.close()
-	d.cancel(replica.ErrStopped)
+	d.cancel(raftgroup.ErrStopped)
 	d.workerWG.Wait()
 	// Taking the lock waits for a ReceiveSnapshot call in progress, which returns soon because the raft
 	// goroutine has stopped. A snapshot that Raft accepted but that was not installed stays on disk until the
@@ -354,8 +354,8 @@ func (d *Driver) Close() {
 		}
 		return true
 	})
-	d.replica.Proposals.Stop()
-	d.replica.Reads.Stop()
+	d.raftGroup.Proposals.Stop()
+	d.raftGroup.Reads.Stop()
 	d.proposalTimer.stop()
 }
 
@@ -369,8 +369,8 @@ func (d *Driver) fail(err error) {
 	}
 	d.cfg.Logger.Error("stopping the member after a fatal error", "member", fmt.Sprintf("%x", d.cfg.ID), "error", err)
 	d.cancel(err)
-	d.replica.Proposals.Stop()
-	d.replica.Reads.Stop()
+	d.raftGroup.Proposals.Stop()
+	d.raftGroup.Reads.Stop()
 	if !d.isFirstGroup() {
 		d.cfg.Groups.FirstDriver().fail(err)
 	}

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
@@ -34,17 +34,17 @@ func (*noPeers) SetPeers(map[uint64][]string) {}
 func (n *noPeers) Send(m []*raftpb.Message) { n.sent.Add(int64(len(m))) }
 
 func (*noPeers) SendSnapshot(context.Context, *raftpb.Message, func(io.Writer) error) error {
-	return replica.ErrStopped
+	return raftgroup.ErrStopped
 }
 
 func (*noPeers) Call(context.Context, uint64, string, []byte) ([]byte, error) {
-	return nil, replica.ErrStopped
+	return nil, raftgroup.ErrStopped
 }
 
 func (*noPeers) ConnectedSince(uint64) time.Time { return time.Time{} }
 
 func (*noPeers) FetchMemberPeerURLs(context.Context) (map[uint64][]string, error) {
-	return nil, replica.ErrStopped
+	return nil, raftgroup.ErrStopped
 }
 
 // newDriver creates the driver of member 1 on a disk. members lists all members of the cluster. If it is
@@ -62,7 +62,7 @@ func newDriverWithEngine(t *testing.T, opener engine.Opener, fs *memdisk.FS, inc
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() }) // Close returns an error if the test made the WAL fail
-	engines, e, err := replica.OpenEngines(fs, "/engine", opener)
+	engines, e, err := raftgroup.OpenEngines(fs, "/engine", opener)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func newDriverWithEngine(t *testing.T, opener engine.Opener, fs *memdisk.FS, inc
 			t.Fatal(err)
 		}
 	}
-	if err := replica.ReconcileLogWithState(l, m); err != nil {
+	if err := raftgroup.ReconcileLogWithState(l, m); err != nil {
 		t.Fatal(err)
 	}
 	d, err := New(Config{
@@ -183,20 +183,20 @@ func TestCloseFailsPendingRequests(t *testing.T) {
 	}
 }
 
-// replyRecorder is a replica.ReplyReceiver that passes replies to the test.
-type replyRecorder chan replica.ProposalReply
+// replyRecorder is a raftgroup.ReplyReceiver that passes replies to the test.
+type replyRecorder chan raftgroup.ProposalReply
 
-func (c replyRecorder) Receive(r replica.ProposalReply) { c <- r }
+func (c replyRecorder) Receive(r raftgroup.ProposalReply) { c <- r }
 
 // The receiver of an asynchronous proposal gets exactly one reply.
 func TestProposeAsync(t *testing.T) {
 	propose := func(d *Driver) (heard replyRecorder, giveUp func(error)) {
 		t.Helper()
-		heard, w := make(replyRecorder, 2), new(replica.ProposalWaiter)
+		heard, w := make(replyRecorder, 2), new(raftgroup.ProposalWaiter)
 		if err := d.ProposeAsync(w, put(t, "k"), heard); err != nil {
 			t.Fatal(err)
 		}
-		return heard, func(err error) { w.Cancel(replica.ProposalReply{Err: err}) }
+		return heard, func(err error) { w.Cancel(raftgroup.ProposalReply{Err: err}) }
 	}
 	alone := newDriver(t, memdisk.New(1), 1, 1)
 	alone.Start(&noPeers{}, nil)
@@ -206,7 +206,7 @@ func TestProposeAsync(t *testing.T) {
 	}
 	giveUp(context.Canceled) // canceling after the reply has no effect
 	alone.Close()
-	if err := alone.ProposeAsync(new(replica.ProposalWaiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
+	if err := alone.ProposeAsync(new(raftgroup.ProposalWaiter), put(t, "k"), nil); !errors.Is(err, raftgroup.ErrStopped) {
 		t.Errorf("a closed host: %v", err)
 	}
 
@@ -214,7 +214,7 @@ func TestProposeAsync(t *testing.T) {
 	lost.cfg.RequestTimeout = 20 * time.Millisecond
 	lost.Start(&noPeers{}, nil)
 	late, _ := propose(lost)
-	if o := <-late; !errors.Is(o.Err, replica.ErrTimeout) {
+	if o := <-late; !errors.Is(o.Err, raftgroup.ErrTimeout) {
 		t.Errorf("without a quorum: got %+v", o)
 	}
 	lost.cfg.RequestTimeout = time.Hour
@@ -225,7 +225,7 @@ func TestProposeAsync(t *testing.T) {
 	}
 	stopped, _ := propose(lost)
 	lost.Close()
-	if o := <-stopped; !errors.Is(o.Err, replica.ErrStopped) {
+	if o := <-stopped; !errors.Is(o.Err, raftgroup.ErrStopped) {
 		t.Errorf("closed: got %+v", o)
 	}
 	for _, heard := range []replyRecorder{heard, late, left, stopped} {
@@ -235,7 +235,7 @@ func TestProposeAsync(t *testing.T) {
 		default:
 		}
 	}
-	if n, _ := lost.replica.Proposals.PendingAndFailedCounts(); n != 0 {
+	if n, _ := lost.raftGroup.Proposals.PendingAndFailedCounts(); n != 0 {
 		t.Errorf("%d proposals are left", n)
 	}
 }
@@ -248,7 +248,7 @@ func TestProposalTimeouts(t *testing.T) {
 	lost.Start(&noPeers{}, nil)
 	defer lost.Close()
 	var all [3]struct {
-		replica.ProposalWaiter
+		raftgroup.ProposalWaiter
 		heard replyRecorder
 	}
 	for i := range all {
@@ -260,7 +260,7 @@ func TestProposalTimeouts(t *testing.T) {
 	}
 	for i := range all {
 		r := <-all[i].heard
-		if took := time.Since(all[i].StartedAt); !errors.Is(r.Err, replica.ErrTimeout) || took < timeout {
+		if took := time.Since(all[i].StartedAt); !errors.Is(r.Err, raftgroup.ErrTimeout) || took < timeout {
 			t.Errorf("proposal %d: %v after %v", i, r.Err, took)
 		}
 	}
@@ -272,7 +272,7 @@ func TestProposalFailsAtItsDeadline(t *testing.T) {
 	lost.cfg.RequestTimeout = 20 * time.Second
 	lost.Start(&noPeers{}, nil)
 	defer lost.Close()
-	w, heard := &replica.ProposalWaiter{Deadline: time.Now().Add(time.Millisecond)}, make(replyRecorder, 1)
+	w, heard := &raftgroup.ProposalWaiter{Deadline: time.Now().Add(time.Millisecond)}, make(replyRecorder, 1)
 	if err := lost.ProposeAsync(w, put(t, "k"), heard); err != nil {
 		t.Fatal(err)
 	}

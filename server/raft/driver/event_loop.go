@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
@@ -20,13 +20,13 @@ import (
 
 // applyJob is a unit of work for the apply goroutine: either committed entries or a snapshot to install.
 type applyJob struct {
-	committedEntries *replica.ApplyBatch
+	committedEntries *raftgroup.ApplyBatch
 	snapshotInstall  *snapshotInstallRequest
 }
 
 // snapshotInstallRequest is the WAL goroutine's request to the apply goroutine to install a received snapshot.
 type snapshotInstallRequest struct {
-	*replica.AppendBatch
+	*raftgroup.AppendBatch
 	// doneCh is closed once the snapshot is installed or err is set.
 	doneCh chan struct{}
 	err    error
@@ -40,7 +40,7 @@ func (d *Driver) stepRaft(ticked bool) error {
 		// A member with an empty data directory must not campaign until Admit is called, so its Raft clock does
 		// not advance.
 		if !d.admissionGate.awaitingAdmission {
-			d.replica.Tick()
+			d.raftGroup.Tick()
 		}
 		d.checkHeartbeatDelay()
 		d.updateLeaseClock()
@@ -59,7 +59,7 @@ func (d *Driver) stepRaft(ticked bool) error {
 	if err == nil {
 		err = d.processReady()
 	}
-	if err = cmp.Or(err, d.replica.Err()); err != nil {
+	if err = cmp.Or(err, d.raftGroup.Err()); err != nil {
 		return err
 	}
 	d.recordRaftSnapshotDecision(nil)
@@ -88,18 +88,18 @@ func (d *Driver) expediteFirstElection() error {
 	signalNonBlocking(d.inbox.wakeCh) // wake the raft goroutine without waiting for a tick
 	conf := d.stateMachine.Load().ConfState()
 	if len(conf.Voters) == 1 && conf.Voters[0] == d.cfg.ID {
-		return d.replica.Campaign()
+		return d.raftGroup.Campaign()
 	}
 	if d.cfg.InitialElectionTickAdvance && len(conf.Voters) > 0 {
 		for range d.cfg.ElectionTicks - 2 {
-			d.replica.Tick()
+			d.raftGroup.Tick()
 		}
 	}
 	return nil
 }
 
 func (d *Driver) checkHeartbeatDelay() {
-	s := d.replica.Status()
+	s := d.raftGroup.Status()
 	delay, late := d.heartbeatMonitor.checkTickDelay(d.cfg.Runtime.Now(), s.IsLeader() && len(s.MatchIndexByMember) > 1)
 	if late {
 		d.counters.lateHeartbeatCount.Add(1)
@@ -121,7 +121,7 @@ func (d *Driver) detectProcessPause() bool {
 	d.lastRaftStepAt = now
 	if paused {
 		d.cfg.Logger.Warn("this member was paused or stalled; dropping queued proposals whose clients may have timed out")
-		d.replica.HandleProcessPause()
+		d.raftGroup.HandleProcessPause()
 	}
 	return paused
 }
@@ -132,7 +132,7 @@ func (d *Driver) detectProcessPause() bool {
 func (d *Driver) drainInbox(paused bool) error {
 	messages, calls, exited := d.inbox.takeAll()
 	for _, f := range calls {
-		if err := f(d.replica); err != nil {
+		if err := f(d.raftGroup); err != nil {
 			return err
 		}
 	}
@@ -149,7 +149,7 @@ func (d *Driver) drainInbox(paused bool) error {
 		if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && d.isApplyBacklogFull() {
 			continue
 		}
-		if err := d.replica.Step(m); err != nil {
+		if err := d.raftGroup.Step(m); err != nil {
 			d.cfg.Logger.Debug("raft ignored a message", "from", fmt.Sprintf("%x", m.GetFrom()), "type", m.GetType().String(), "error", err)
 		}
 	}
@@ -157,7 +157,7 @@ func (d *Driver) drainInbox(paused bool) error {
 		return nil
 	}
 	for _, peer := range exited {
-		if err := d.replica.HandlePeerExit(peer); err != nil {
+		if err := d.raftGroup.HandlePeerExit(peer); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (d *Driver) drainInbox(paused bool) error {
 // written to the WAL itself, so that a series of such writes cannot delay ticks and messages.
 func (d *Driver) processReady() error {
 	for {
-		w, ok := d.replica.Ready()
+		w, ok := d.raftGroup.Ready()
 		if !ok {
 			return nil
 		}
@@ -176,7 +176,7 @@ func (d *Driver) processReady() error {
 		if w.Append == nil {
 			continue
 		}
-		if d.replica.CanAppendInline(w.Append) {
+		if d.raftGroup.CanAppendInline(w.Append) {
 			if done, err := d.appendToWALSynchronously(w.Append); done {
 				signalNonBlocking(d.inbox.wakeCh)
 				return err
@@ -188,7 +188,7 @@ func (d *Driver) processReady() error {
 
 // appendToWALSynchronously writes to the WAL directly on the raft goroutine. It returns false without writing if another
 // group's append is in progress, because waiting for a stalled disk would stop this group's heartbeats.
-func (d *Driver) appendToWALSynchronously(a *replica.AppendBatch) (done bool, err error) {
+func (d *Driver) appendToWALSynchronously(a *raftgroup.AppendBatch) (done bool, err error) {
 	if !a.IsEmpty() {
 		if done, err = d.cfg.Log.TryAppend([]wal.Write{a.WALWrite}); !done {
 			return false, nil
@@ -197,14 +197,14 @@ func (d *Driver) appendToWALSynchronously(a *replica.AppendBatch) (done bool, er
 			return true, wrapAppendError(err)
 		}
 	}
-	return true, d.completeAppends(d.replica, []*replica.AppendBatch{a})
+	return true, d.completeAppends(d.raftGroup, []*raftgroup.AppendBatch{a})
 }
 
 func wrapAppendError(err error) error { return fmt.Errorf("append to the WAL: %w", err) }
 
 // dispatchMessagesAndEntries queues the committed entries of w for the apply goroutine, and sends its messages. The caller
 // handles the WAL append.
-func (d *Driver) dispatchMessagesAndEntries(w replica.ReadyBatch) {
+func (d *Driver) dispatchMessagesAndEntries(w raftgroup.ReadyBatch) {
 	if w.Append != nil && w.Append.Snapshot != nil {
 		d.recordRaftSnapshotDecision(w.Append)
 	}
@@ -254,13 +254,13 @@ func (d *Driver) stepWAL() error {
 		return err
 	}
 	if len(appends) > 0 {
-		d.inbox.scheduleCallback(func(r *replica.Replica) error { return d.completeAppends(r, appends) })
+		d.inbox.scheduleCallback(func(r *raftgroup.Group) error { return d.completeAppends(r, appends) })
 	}
 	return nil
 }
 
 // completeAppends notifies Raft that appends are durable, and sends the messages that were waiting for them.
-func (d *Driver) completeAppends(r *replica.Replica, appends []*replica.AppendBatch) error {
+func (d *Driver) completeAppends(r *raftgroup.Group, appends []*raftgroup.AppendBatch) error {
 	for _, a := range appends {
 		messages, err := r.AppendDone(a)
 		if err != nil {
@@ -272,7 +272,7 @@ func (d *Driver) completeAppends(r *replica.Replica, appends []*replica.AppendBa
 }
 
 // writeAppends makes appends durable. Only the WAL goroutine calls it.
-func (d *Driver) writeAppends(appends []*replica.AppendBatch) error {
+func (d *Driver) writeAppends(appends []*raftgroup.AppendBatch) error {
 	writes := make([]wal.Write, 0, len(appends))
 	for _, a := range appends {
 		if !a.IsEmpty() {
@@ -291,7 +291,7 @@ func (d *Driver) writeAppends(appends []*replica.AppendBatch) error {
 }
 
 // requestSnapshotInstall has the apply goroutine install a received snapshot, and waits for the result.
-func (d *Driver) requestSnapshotInstall(a *replica.AppendBatch) error {
+func (d *Driver) requestSnapshotInstall(a *raftgroup.AppendBatch) error {
 	i := &snapshotInstallRequest{AppendBatch: a, doneCh: make(chan struct{})}
 	d.applyQueue.push(applyJob{snapshotInstall: i})
 	if err := d.waitUnlessStopped(i.doneCh); err != nil {
@@ -340,7 +340,7 @@ func (d *Driver) runApplyJob(job applyJob) error {
 		return err
 	}
 	d.cfg.Observer.ObserveApply(took)
-	d.inbox.scheduleCallback(func(r *replica.Replica) error {
+	d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 		return r.ApplyDone(job.committedEntries, done)
 	})
 	if len(done.MemberChanges) > 0 || done.MemberAttributesChanged {
@@ -366,7 +366,7 @@ func (d *Driver) handleMemberChanges(changes []state.MemberChange) {
 func (d *Driver) stepCompactionScan() error {
 	for _, r := range d.compactionScanQueue.takeAll() {
 		if d.ctx.Err() != nil {
-			return replica.ErrStopped
+			return raftgroup.ErrStopped
 		}
 		done, err := r.Step(d.cfg.CompactionBatchRows)
 		if errors.Is(err, engine.ErrClosed) {
@@ -379,7 +379,7 @@ func (d *Driver) stepCompactionScan() error {
 			d.compactionScanQueue.push(r)
 		}
 		if d.compactionScanPacer.Pause(d.ctx) != nil {
-			return replica.ErrStopped
+			return raftgroup.ErrStopped
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/driver/membership"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
@@ -58,8 +58,8 @@ type peerCallResponse struct {
 var knownRemoteErrors = []error{
 	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrMemberIDExists, state.ErrMemberIDRemoved, state.ErrMemberNotFound,
 	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoSpaceForKeyspaceCopy, state.ErrFenced,
-	replica.ErrLearnerNotReady, replica.ErrUnhealthyCluster, replica.ErrNotEnoughStartedMembers,
-	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
+	raftgroup.ErrLearnerNotReady, raftgroup.ErrUnhealthyCluster, raftgroup.ErrNotEnoughStartedMembers,
+	raftgroup.ErrTimeout, raftgroup.ErrNoLeader, raftgroup.ErrTooManyRequests, raftgroup.ErrStopped,
 }
 
 // errRejectedByPeer wraps a remote error that is not in knownRemoteErrors.
@@ -85,7 +85,7 @@ func (d *Driver) callLeader(ctx context.Context, kind string, body []byte) (peer
 		case <-ctx.Done():
 			return peerCallResponse{}, d.timeoutError()
 		case <-d.ctx.Done():
-			return peerCallResponse{}, replica.ErrStopped
+			return peerCallResponse{}, raftgroup.ErrStopped
 		}
 	}
 }
@@ -93,7 +93,7 @@ func (d *Driver) callLeader(ctx context.Context, kind string, body []byte) (peer
 // tryCallLeader makes one attempt to have the current leader serve a request. It cancels an idempotent
 // request when the leader changes, because the old leader may never respond.
 func (d *Driver) tryCallLeader(ctx context.Context, kind string, body []byte, changed <-chan struct{}) (peerCallResponse, error) {
-	s := d.replica.Status()
+	s := d.raftGroup.Status()
 	switch s.LeaderID {
 	case 0:
 		return peerCallResponse{NotLeader: true}, nil
@@ -137,7 +137,7 @@ func (d *Driver) ServeCall(ctx context.Context, kind string, body []byte) ([]byt
 }
 
 func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) peerCallResponse {
-	if !d.replica.Status().IsLeader() {
+	if !d.raftGroup.Status().IsLeader() {
 		return peerCallResponse{NotLeader: true}
 	}
 	var resp peerCallResponse
@@ -174,12 +174,12 @@ func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) pe
 		var id uint64
 		if err = json.Unmarshal(body, &id); err == nil {
 			d.awaitLearnerCatchUp(ctx, id)
-			err = membership.CheckLearnerReady(d.replica.Status(), id)
+			err = membership.CheckLearnerReady(d.raftGroup.Status(), id)
 		}
 	default:
 		err = fmt.Errorf("unknown request %q", kind)
 	}
-	if errors.Is(err, lease.ErrNotPrimary) || errors.Is(err, replica.ErrNotLeader) || errors.Is(err, membership.ErrLeadershipLost) {
+	if errors.Is(err, lease.ErrNotPrimary) || errors.Is(err, raftgroup.ErrNotLeader) || errors.Is(err, membership.ErrLeadershipLost) {
 		return peerCallResponse{NotLeader: true}
 	}
 	if err != nil {

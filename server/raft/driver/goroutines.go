@@ -14,7 +14,7 @@ const (
 	compactionStepPause = time.Millisecond
 )
 
-// runRaftLoop is the raft goroutine, which owns the replica. Raft panics when it cannot read the WAL; such a
+// runRaftLoop is the raft goroutine, which owns the Raft group. Raft panics when it cannot read the WAL; such a
 // panic stops the member like any other storage error. Any other panic is a bug and is propagated.
 func (d *Driver) runRaftLoop() {
 	defer func() {
@@ -22,7 +22,7 @@ func (d *Driver) runRaftLoop() {
 		if p == nil {
 			return
 		}
-		err := d.replica.Err()
+		err := d.raftGroup.Err()
 		if err == nil {
 			panic(p)
 		}
@@ -55,7 +55,7 @@ func (d *Driver) runRaftLoop() {
 // share a Raft entry, an fsync and a message, without a batching timer. It does not yield if exactly one
 // proposal is pending, which suggests a single client with nothing to batch.
 func (d *Driver) yieldForBatching() {
-	if pending, _ := d.replica.Proposals.PendingAndFailedCounts(); pending != 1 {
+	if pending, _ := d.raftGroup.Proposals.PendingAndFailedCounts(); pending != 1 {
 		runtime.Gosched()
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/driver/membership"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -29,7 +29,7 @@ import (
 type groupSyncState struct {
 	// proposalWaiter receives the result of the membership or keyspace change that this leader has proposed,
 	// and is nil if none is in flight. ticksSinceProposal counts the ticks since that proposal.
-	proposalWaiter     *replica.ProposalWaiter
+	proposalWaiter     *raftgroup.ProposalWaiter
 	ticksSinceProposal int
 	// lastSyncedVersions identifies the cluster's keyspace catalog and this group's keyspace list when they
 	// last matched. They are not compared again until one of them changes. The field is not updated while
@@ -66,7 +66,7 @@ type catalogVersions struct {
 // called on every tick.
 func (d *Driver) syncWithFirstGroup() {
 	f := &d.groupSync
-	if !d.replica.Status().IsLeader() {
+	if !d.raftGroup.Status().IsLeader() {
 		f.lastSyncedVersions, f.moveTimeByKeyspace = catalogVersions{}, nil
 		return
 	}
@@ -77,7 +77,7 @@ func (d *Driver) syncWithFirstGroup() {
 			if f.ticksSinceProposal++; f.ticksSinceProposal < 2*d.cfg.ElectionTicks {
 				return
 			}
-			d.replica.Proposals.Abandon(f.proposalWaiter)
+			d.raftGroup.Proposals.Abandon(f.proposalWaiter)
 		}
 		f.proposalWaiter, f.ticksSinceProposal = nil, 0
 	}
@@ -108,7 +108,7 @@ func (d *Driver) removeLeavingMember() error {
 	}
 	gone, err := d.isMemberRemovedFromOtherGroups(leaving[0])
 	if err == nil && gone {
-		d.groupSync.proposalWaiter, err = d.replica.Proposals.AddMemberChange(membership.NewRemoveMemberChange(leaving[0]))
+		d.groupSync.proposalWaiter, err = d.raftGroup.Proposals.AddMemberChange(membership.NewRemoveMemberChange(leaving[0]))
 	}
 	return err
 }
@@ -124,7 +124,7 @@ func (d *Driver) isMemberRemovedFromOtherGroups(id uint64) (bool, error) {
 	if f.leavingMemberID != id {
 		f.pendingReadChs = f.pendingReadChs[:0]
 		for _, o := range others {
-			read, err := o.replica.Reads.Add()
+			read, err := o.raftGroup.Reads.Add()
 			if err != nil {
 				return false, err
 			}
@@ -161,7 +161,7 @@ func (d *Driver) transferLeadershipToNextVoter() {
 	if len(candidates) == 0 {
 		return
 	}
-	d.replica.TransferLeader(candidates[f.leaderTransferAttempts%len(candidates)])
+	d.raftGroup.TransferLeader(candidates[f.leaderTransferAttempts%len(candidates)])
 	f.leaderTransferAttempts++
 	f.nextLeaderTransferTick = d.tickCount + 2*uint64(d.cfg.ElectionTicks)
 }
@@ -169,7 +169,7 @@ func (d *Driver) transferLeadershipToNextVoter() {
 // syncMembers proposes the next membership change that brings this group closer to the cluster's membership,
 // as recorded in the first Raft group.
 func (d *Driver) syncMembers() (err error) {
-	catalog, local, s := d.firstGroupStateMachine(), d.stateMachine.Load(), d.replica.Status()
+	catalog, local, s := d.firstGroupStateMachine(), d.stateMachine.Load(), d.raftGroup.Status()
 	n := membership.Reconciler{
 		DesiredMembers: catalog.Members(), CurrentConfState: local.ConfState(),
 		IsLeaving: func(id uint64) bool {
@@ -186,7 +186,7 @@ func (d *Driver) syncMembers() (err error) {
 	case c.Kind == state.RemoveMember && c.Member.ID == d.cfg.ID:
 		d.transferLeadershipToNextVoter()
 	default:
-		d.groupSync.proposalWaiter, err = d.replica.Proposals.AddMemberChange(c)
+		d.groupSync.proposalWaiter, err = d.raftGroup.Proposals.AddMemberChange(c)
 	}
 	return err
 }
@@ -210,7 +210,7 @@ func (d *Driver) syncKeyspaces() (err error) {
 		c, found = nextCatalogSyncCommand(catalog, local)
 	}
 	if found {
-		d.groupSync.proposalWaiter, err = d.replica.Proposals.Add(c)
+		d.groupSync.proposalWaiter, err = d.raftGroup.Proposals.Add(c)
 	} else if catalogIndex >= local.MinPlacementIndex() && !slices.ContainsFunc(local.Keyspaces(), func(k *state.Keyspace) bool { return k.Info().ReplacesID != 0 || k.Info().FrozenForTargetID != 0 }) {
 		d.groupSync.lastSyncedVersions = versions
 	}

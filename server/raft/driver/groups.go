@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 )
@@ -108,12 +108,12 @@ func (g *Groups) keyspaceCountByGroup() map[state.GroupID]int {
 }
 
 // GroupStatus returns the status of every group.
-func (g *Groups) GroupStatus() (all []replica.GroupStatus) {
+func (g *Groups) GroupStatus() (all []raftgroup.GroupStatus) {
 	count := g.keyspaceCountByGroup()
 	for _, d := range g.Drivers() {
 		id := d.cfg.GroupID
 		index, term := d.LastLogPosition()
-		all = append(all, replica.GroupStatus{
+		all = append(all, raftgroup.GroupStatus{
 			GroupID: id, Status: d.Status(), IsLeaderless: d.isLeaderless.Load(), KeyspaceCount: count[id], SizeBytes: d.stateMachine.Load().Size().UsedBytes,
 			LastLogIndex: index, LastLogTerm: term,
 		})
@@ -122,7 +122,7 @@ func (g *Groups) GroupStatus() (all []replica.GroupStatus) {
 }
 
 // AddGroup adds a Raft group to the cluster, and returns once the group has a leader.
-func (g *Groups) AddGroup(ctx context.Context, caller auth.Identity) (replica.GroupStatus, error) {
+func (g *Groups) AddGroup(ctx context.Context, caller auth.Identity) (raftgroup.GroupStatus, error) {
 	first := g.FirstDriver()
 	for {
 		next := state.FirstGroup + 1
@@ -136,13 +136,13 @@ func (g *Groups) AddGroup(ctx context.Context, caller auth.Identity) (replica.Gr
 			continue // a concurrent request has taken this group ID; try the next one
 		}
 		if err != nil {
-			return replica.GroupStatus{}, err
+			return raftgroup.GroupStatus{}, err
 		}
 		return g.awaitLeader(ctx, next)
 	}
 }
 
-func (g *Groups) awaitLeader(ctx context.Context, id state.GroupID) (replica.GroupStatus, error) {
+func (g *Groups) awaitLeader(ctx context.Context, id state.GroupID) (raftgroup.GroupStatus, error) {
 	for {
 		for _, s := range g.GroupStatus() {
 			if s.GroupID == id && s.LeaderID != 0 {
@@ -150,7 +150,7 @@ func (g *Groups) awaitLeader(ctx context.Context, id state.GroupID) (replica.Gro
 			}
 		}
 		if err := g.FirstDriver().sleep(ctx, g.FirstDriver().cfg.TickInterval); err != nil {
-			return replica.GroupStatus{}, err
+			return raftgroup.GroupStatus{}, err
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (g *Groups) Disconnected(id uint64) {
 // then come from a proxy that has outlived the peer.
 func (g *Groups) HandlePartialMessage(id uint64) {
 	for _, d := range g.Drivers() {
-		d.inbox.scheduleCallback(func(r *replica.Replica) error {
+		d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 			if d.transport.ConnectedSince(id).IsZero() {
 				return nil
 			}
@@ -212,7 +212,7 @@ func (d *Driver) notifyNewGroups() {
 // checkLeaderless is called on every tick. It logs once when the group has had no leader for longer than an
 // election normally takes, and once when the group has a leader again.
 func (d *Driver) checkLeaderless() {
-	if d.replica.Status().LeaderID != 0 {
+	if d.raftGroup.Status().LeaderID != 0 {
 		d.ticksWithoutLeader = 0
 		if d.isLeaderless.Swap(false) {
 			d.cfg.Logger.Info("the group has a leader again", "group", d.cfg.GroupID)

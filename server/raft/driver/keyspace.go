@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
@@ -136,7 +136,7 @@ func (k *Keyspace) awaitMove(ctx context.Context, from *keyspaceLocation) error 
 
 func (k *Keyspace) translateDeadlineError(ctx context.Context, err error) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return replica.ErrTimeout
+		return raftgroup.ErrTimeout
 	}
 	return err
 }
@@ -160,7 +160,7 @@ func (k *Keyspace) Info() *state.KeyspaceInfo {
 
 // Status is like Driver.Status. To its clients, a keyspace looks like a separate cluster with its own cluster
 // ID.
-func (k *Keyspace) Status() replica.Status {
+func (k *Keyspace) Status() raftgroup.Status {
 	loc := k.currentLocation()
 	s := loc.Driver.Status()
 	s.ClusterID = keyspaceClusterID(s.ClusterID, k.originalID)
@@ -207,7 +207,7 @@ func (k *Keyspace) convertMoveErrorToResult(err error) (state.CommandResult, uin
 
 // ProposeAsync proposes a command in this keyspace and delivers the result to receiver, like
 // Driver.ProposeAsync.
-func (k *Keyspace) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
+func (k *Keyspace) ProposeAsync(w *raftgroup.ProposalWaiter, c state.Command, receiver raftgroup.ReplyReceiver) error {
 	loc := k.currentLocation()
 	c.Keyspace = loc.keyspaceID
 	return loc.ProposeAsync(w, c, &retryOnMoveReplyReceiver{ReplyReceiver: receiver, waiter: w, keyspace: k, location: loc, command: c})
@@ -217,15 +217,15 @@ func (k *Keyspace) ProposeAsync(w *replica.ProposalWaiter, c state.Command, rece
 // keyspace has moved to another group. It does not retry once the client has given up, because the command
 // could then take effect after the client's newer writes.
 type retryOnMoveReplyReceiver struct {
-	replica.ReplyReceiver
-	waiter   *replica.ProposalWaiter
+	raftgroup.ReplyReceiver
+	waiter   *raftgroup.ProposalWaiter
 	keyspace *Keyspace
 	location *keyspaceLocation
 	command  state.Command
 }
 
-// Receive implements replica.ReplyReceiver.
-func (r *retryOnMoveReplyReceiver) Receive(reply replica.ProposalReply) {
+// Receive implements raftgroup.ReplyReceiver.
+func (r *retryOnMoveReplyReceiver) Receive(reply raftgroup.ProposalReply) {
 	if reply.Err != nil || !isWrongGroupResult(reply.CommandResult) {
 		r.ReplyReceiver.Receive(reply)
 		return
@@ -244,7 +244,7 @@ func (r *retryOnMoveReplyReceiver) Receive(reply replica.ProposalReply) {
 			defer stop()
 		}
 		result, term, err := r.keyspace.Propose(ctx, r.command)
-		r.ReplyReceiver.Receive(replica.ProposalReply{CommandResult: result, Term: term, Err: err})
+		r.ReplyReceiver.Receive(raftgroup.ProposalReply{CommandResult: result, Term: term, Err: err})
 	}()
 }
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 )
@@ -207,7 +207,7 @@ func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *sta
 	}
 	d := g.driverForKeyspace(k)
 	if d == nil {
-		return replica.ErrNoLeader
+		return raftgroup.ErrNoLeader
 	}
 	if err := g.checkSpaceForKeyspaceCopy(k, importWriteQuotaMarginPercent); err != nil {
 		return err
@@ -221,7 +221,7 @@ func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *sta
 func (g *Groups) finishKeyspaceImport(ctx context.Context, caller auth.Identity, k *state.Keyspace, rev int64) error {
 	d := g.driverForKeyspace(k)
 	if d == nil {
-		return replica.ErrNoLeader
+		return raftgroup.ErrNoLeader
 	}
 	if err := d.finishImportAndBumpRevision(ctx, caller, k.ID(), rev); err != nil || d.isFirstGroup() {
 		return err
@@ -265,7 +265,7 @@ func (g *Groups) leastLoadedGroup() state.GroupID {
 	for _, d := range g.Drivers() {
 		id := d.cfg.GroupID
 		steps := math.Floor(d.writeLoad.addWrittenBytes(0, d.cfg.Runtime.Now()) / writeLoadGranularityBytes)
-		if d.replica.Status().LeaderID != 0 && (steps < minLoad || steps == minLoad && count[id] < minCount) {
+		if d.raftGroup.Status().LeaderID != 0 && (steps < minLoad || steps == minLoad && count[id] < minCount) {
 			best, minLoad, minCount = id, steps, count[id]
 		}
 	}

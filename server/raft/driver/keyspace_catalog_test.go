@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
@@ -49,7 +49,7 @@ type blockableApplier struct {
 	mu *sync.Mutex
 }
 
-func (a blockableApplier) Apply(e *replica.ApplyBatch) (replica.ApplyResult, error) {
+func (a blockableApplier) Apply(e *raftgroup.ApplyBatch) (raftgroup.ApplyResult, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.Applier.Apply(e)

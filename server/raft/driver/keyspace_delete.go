@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 )
@@ -157,9 +157,9 @@ func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) stat
 }
 
 // SoftDeletedKeyspaces lists the soft-deleted keyspaces in the order of their deletion.
-func (g *Groups) SoftDeletedKeyspaces() (all []replica.SoftDeletedKeyspace) {
+func (g *Groups) SoftDeletedKeyspaces() (all []raftgroup.SoftDeletedKeyspace) {
 	for _, k := range g.Machine().SoftDeletedKeyspaces() {
-		r := replica.SoftDeletedKeyspace{KeyspaceInfo: *k.Info(), PurgeAt: time.UnixMilli(k.Info().DeletedAtUnixMillis).Add(SoftDeleteRetention)}
+		r := raftgroup.SoftDeletedKeyspace{KeyspaceInfo: *k.Info(), PurgeAt: time.UnixMilli(k.Info().DeletedAtUnixMillis).Add(SoftDeleteRetention)}
 		if d := g.driverForKeyspace(k); d != nil {
 			m := d.stateMachine.Load()
 			stored := m.SoftDeletedKeyspaceByID(k.ID())

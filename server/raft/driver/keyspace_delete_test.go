@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/engine/memory"
@@ -46,7 +46,7 @@ func newDriverWithSecondGroup(t *testing.T) *Driver {
 // newGroupDriver creates the driver of another group on the same member.
 func newGroupDriver(t *testing.T, d *Driver, i state.GroupInfo) (*Driver, error) {
 	fs := memdisk.New(2)
-	engines, e, err := replica.OpenEngines(fs, "/engine", memory.Opener{FS: fs})
+	engines, e, err := raftgroup.OpenEngines(fs, "/engine", memory.Opener{FS: fs})
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func newGroupDriver(t *testing.T, d *Driver, i state.GroupInfo) (*Driver, error)
 	c.GroupID, c.Engines, c.StateMachine, c.WatchHub, c.EventSink = i.ID, engines, m, watch.NewHub(m.KV(), watch.Options{}), nil
 	start := state.BootstrapEntry
 	err = errors.Join(m.Bootstrap(7, i.InitialMembers), d.cfg.Log.Append([]wal.Write{{
-		GroupID: replica.GroupLog(d.cfg.Log, i.ID).ID(), ResetTo: &wal.Position{Index: start.Index, Term: start.Term},
+		GroupID: raftgroup.GroupLog(d.cfg.Log, i.ID).ID(), ResetTo: &wal.Position{Index: start.Index, Term: start.Term},
 		HardState: &raftpb.HardState{Term: &start.Term, Commit: &start.Index},
 	}}))
 	if err != nil {
@@ -230,9 +230,9 @@ func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			groups.DriverByID(2).replica.Proposals.Stop()
-			if _, err := groups.deleteKeyspace(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, replica.ErrStopped) {
-				t.Errorf("got %v, want %v", err, replica.ErrStopped)
+			groups.DriverByID(2).raftGroup.Proposals.Stop()
+			if _, err := groups.deleteKeyspace(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, raftgroup.ErrStopped) {
+				t.Errorf("got %v, want %v", err, raftgroup.ErrStopped)
 			}
 		})
 	}

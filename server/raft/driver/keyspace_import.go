@@ -119,7 +119,7 @@ func (g *Groups) isRestoreInFinalPhase(target *state.Keyspace) bool {
 // imports.
 func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 	m := g.Machine()
-	if !g.FirstDriver().replica.Status().IsLeader() || m.FeatureLevel() < state.FeatureLevelRaftGroups {
+	if !g.FirstDriver().raftGroup.Status().IsLeader() || m.FeatureLevel() < state.FeatureLevelRaftGroups {
 		g.importTracker.lastCatalogVersionWithoutImports = catalogVersions{}
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
@@ -20,7 +20,7 @@ type fixedResponsePeers struct {
 
 func (a *fixedResponsePeers) Call(context.Context, uint64, string, []byte) ([]byte, error) {
 	if a.answer == "" {
-		return nil, replica.ErrStopped
+		return nil, raftgroup.ErrStopped
 	}
 	return []byte(a.answer), nil
 }

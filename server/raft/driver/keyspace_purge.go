@@ -57,7 +57,7 @@ func (g *Groups) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged 
 	}
 	now := first.cfg.Runtime.Now()
 	next, expired := findExpiredSoftDeletion(all, g.softDeletionTracker.observeDeletions(all, now), now)
-	if expired = expired && first.replica.Status().IsLeader(); !expired {
+	if expired = expired && first.raftGroup.Status().IsLeader(); !expired {
 		if !lowOnSpace || g.isReclaimingSpace() {
 			return false, nil
 		}

@@ -8,14 +8,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-type outcome chan replica.ProposalReply
+type outcome chan raftgroup.ProposalReply
 
-func (o outcome) Receive(r replica.ProposalReply) { o <- r }
+func (o outcome) Receive(r raftgroup.ProposalReply) { o <- r }
 
 // A member may copy the auth tokens of a moved keyspace from the source to the target several times. That
 // must not revive a token from before a password change.
@@ -105,7 +105,7 @@ func (f frozenFixture) abortMove() {
 // newer write.
 func TestCanceledCommandIsNotRetriedAfterMove(t *testing.T) {
 	f := freeze(t)
-	var w replica.ProposalWaiter
+	var w raftgroup.ProposalWaiter
 	got := make(outcome, 1)
 	if err := f.KeyspaceHandle(f.one).ProposeAsync(&w, put(t, "k"), got); err != nil {
 		t.Fatal(err)
@@ -115,7 +115,7 @@ func TestCanceledCommandIsNotRetriedAfterMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	time.Sleep(20 * time.Millisecond)
-	w.Cancel(replica.ProposalReply{Err: context.Canceled})
+	w.Cancel(raftgroup.ProposalReply{Err: context.Canceled})
 	f.abortMove()
 	if r := <-got; r.Err == nil {
 		t.Errorf("the command took effect: %+v, revision %d", r, f.one.KV().Rev())

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
@@ -54,7 +54,7 @@ func (d *Driver) LeaderChanged() <-chan struct{} {
 // the leader expires leases. A new leader resets each lease to its checkpoint or its full TTL, because it
 // does not know when the lease was last renewed.
 func (d *Driver) handleLeaderChange() {
-	s := d.replica.Status()
+	s := d.raftGroup.Status()
 	d.leaderState.mu.Lock()
 	if s.LeaderID != d.leaderState.leaderID {
 		d.leaderState.leaderID = s.LeaderID
@@ -111,28 +111,28 @@ func (d *Driver) promoteLeaseRegistries() {
 func (d *Driver) MoveLeader(ctx context.Context, target uint64) error {
 	s := d.Status()
 	if !slices.Contains(d.stateMachine.Load().ConfState().Voters, target) {
-		return replica.ErrBadTransferee
+		return raftgroup.ErrBadTransferee
 	}
 	if s.LeaderID == target {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
 	defer cancel()
-	d.inbox.scheduleCallback(func(r *replica.Replica) error {
+	d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 		r.TransferLeader(target)
 		return nil
 	})
 	for {
 		changed := d.LeaderChanged()
-		if d.replica.Status().LeaderID == target {
+		if d.raftGroup.Status().LeaderID == target {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return replica.ErrLeaderTransferTimeout
+			return raftgroup.ErrLeaderTransferTimeout
 		case <-d.ctx.Done():
-			return replica.ErrStopped
+			return raftgroup.ErrStopped
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (d *Driver) TransferLeadership(ctx context.Context) error {
 // with the one that has been connected longest. On the leader, voters that have not stored all committed
 // entries come last, because their disks may be stalled.
 func (d *Driver) leaderTransferCandidates() []uint64 {
-	s, catalog := d.replica.Status(), d.firstGroupStateMachine()
+	s, catalog := d.raftGroup.Status(), d.firstGroupStateMachine()
 	lagRank := func(id uint64) int {
 		if s.IsLeader() && s.MatchIndexByMember[id] < s.CommitIndex {
 			return 1
@@ -201,7 +201,7 @@ func (d *Driver) balanceLeaders() {
 	if d.tickCount++; d.tickCount%uint64(leaderBalanceIntervalElectionTimeouts*d.cfg.ElectionTicks) != 0 || d.isFirstGroup() {
 		return
 	}
-	s := d.replica.Status()
+	s := d.raftGroup.Status()
 	// A new leader must have stored and applied all entries that were committed at the previous balancing
 	// check. This rules out a member that responds to heartbeats but has stopped writing or applying entries.
 	prevCommitted := d.commitIndexAtLastLeaderBalanceCheck
@@ -211,7 +211,7 @@ func (d *Driver) balanceLeaders() {
 	}
 	groupsLed := map[uint64]int{}
 	for _, o := range d.cfg.Groups.Drivers() {
-		leader := o.replica.Status().LeaderID
+		leader := o.raftGroup.Status().LeaderID
 		groupsLed[leader]++
 		if leader == s.ID && o.cfg.GroupID > d.cfg.GroupID {
 			// This member also leads a group with a higher ID. Only that group transfers leadership, so that
@@ -225,12 +225,12 @@ func (d *Driver) balanceLeaders() {
 		// leader.
 		responsive := d.lastMessageTickByMember[id]+1 >= d.tickCount
 		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge, leaderBalanceIntervalElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
-		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted && d.replica.MemberMayHaveApplied(id, prevCommitted) && s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] && (target == 0 || groupsLed[id] < groupsLed[target]) {
+		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted && d.raftGroup.MemberMayHaveApplied(id, prevCommitted) && s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] && (target == 0 || groupsLed[id] < groupsLed[target]) {
 			target = id
 		}
 	}
 	if target != 0 && groupsLed[s.ID]-groupsLed[target] >= 2 {
 		d.cfg.Logger.Info("transferring leadership to a member that leads fewer groups", "group", d.cfg.GroupID, "member", target)
-		d.replica.TransferLeader(target)
+		d.raftGroup.TransferLeader(target)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
@@ -131,7 +131,7 @@ func addLeavingLearner(t *testing.T, d *Driver, id uint64, work func()) {
 			work()
 		}
 	}
-	await := func(w *replica.ProposalWaiter, err error) {
+	await := func(w *raftgroup.ProposalWaiter, err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
@@ -142,7 +142,7 @@ func addLeavingLearner(t *testing.T, d *Driver, id uint64, work func()) {
 		}
 	}
 	until(func() bool { return d.Status().IsLeader() })
-	p := d.replica.Proposals
+	p := d.raftGroup.Proposals
 	await(p.Add(state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{d.cfg.ID})))
 	await(p.AddMemberChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))
 	await(p.Add(state.NewMemberLeaveCommand(id)))

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
@@ -18,7 +18,7 @@ type leaseCheckpointProposal struct {
 	registry *lease.Registry
 	term     uint64
 	// waiter is nil once the proposal was applied or has failed.
-	waiter *replica.ProposalWaiter
+	waiter *raftgroup.ProposalWaiter
 }
 
 // checkpointLeases proposes the lease checkpoints that are due. It is called on every tick. Package lease
@@ -43,7 +43,7 @@ func (d *Driver) checkpointLeases() {
 		}
 		c := state.NewLeaseCheckpointCommand(l.leaderTerm, due)
 		c.Keyspace = r.keyspaceID
-		w, err := d.replica.Proposals.Add(c)
+		w, err := d.raftGroup.Proposals.Add(c)
 		if err != nil {
 			d.cfg.Logger.Warn("failed to propose lease checkpoints; will retry after the checkpoint interval", "leases", len(due), "error", err)
 		}
@@ -66,7 +66,7 @@ func (d *Driver) isLeaseCheckpointSettled(p *leaseCheckpointProposal, appliedTer
 		if appliedTerm <= p.term {
 			return false
 		}
-		d.replica.Proposals.Abandon(p.waiter)
+		d.raftGroup.Proposals.Abandon(p.waiter)
 	}
 	p.waiter = nil
 	return true

@@ -53,7 +53,7 @@ func (c *leaseClock) adjustedTime(now time.Time) time.Time {
 func (d *Driver) leaseClockNow() time.Time { return d.leaseClock.adjustedTime(d.cfg.Runtime.Now()) }
 
 func (d *Driver) updateLeaseClock() {
-	s := d.replica.Status()
+	s := d.raftGroup.Status()
 	applied, term := d.stateMachine.Load().AppliedIndexAndTerm()
 	d.leaseClock.update(d.cfg.Runtime.Now(), s.CommitIndex, applied, term == s.Term)
 }

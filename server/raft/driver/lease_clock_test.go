@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
@@ -30,7 +30,7 @@ type stallingApplier struct {
 	stalled, resume chan struct{}
 }
 
-func (a *stallingApplier) Apply(entries *replica.ApplyBatch) (replica.ApplyResult, error) {
+func (a *stallingApplier) Apply(entries *raftgroup.ApplyBatch) (raftgroup.ApplyResult, error) {
 	if a.stallNext.Swap(false) {
 		close(a.stalled)
 		<-a.resume
@@ -78,7 +78,7 @@ func TestLeaseClockPausesWhileApplyStalls(t *testing.T) {
 		// Advance the clock in small steps, because a large jump between two Raft steps would look like a
 		// suspended process.
 		turn := make(chan struct{})
-		d.inbox.scheduleCallback(func(*replica.Replica) error {
+		d.inbox.scheduleCallback(func(*raftgroup.Group) error {
 			clock.ahead.Add(int64(50 * time.Millisecond))
 			close(turn)
 			return nil

@@ -44,7 +44,7 @@ func (d *Driver) expireLeases() {
 		c.Keyspace = r.keyspaceID
 		// There is no need to wait for the result: if the proposal is lost, PollExpired returns the leases
 		// again later.
-		if _, err := d.replica.Proposals.Add(c); err != nil {
+		if _, err := d.raftGroup.Proposals.Add(c); err != nil {
 			d.cfg.Logger.Warn("failed to propose the revocation of expired leases; will retry", "leases", len(ids), "error", err)
 		}
 	}
@@ -111,7 +111,7 @@ func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseR
 func (d *Driver) confirmLeadershipForLeases(ctx context.Context) error {
 	for {
 		changed := d.LeaderChanged()
-		if !d.replica.Status().IsLeader() {
+		if !d.raftGroup.Status().IsLeader() {
 			return lease.ErrNotPrimary
 		}
 		if err := d.readBarrier(ctx, changed); errors.Is(err, errLeaderChanged) {
@@ -119,7 +119,7 @@ func (d *Driver) confirmLeadershipForLeases(ctx context.Context) error {
 		} else if err != nil {
 			return err
 		}
-		s := d.replica.Status()
+		s := d.raftGroup.Status()
 		if !s.IsLeader() {
 			return lease.ErrNotPrimary
 		}
@@ -137,7 +137,7 @@ func (d *Driver) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64,
 // renewLease renews a lease in a keyspace. A follower forwards the request to the leader. The leader, which
 // serves all renewals of the cluster, handles its own directly to avoid the cost of JSON encoding.
 func (d *Driver) renewLease(ctx context.Context, keyspace state.KeyspaceID, id lease.ID) (ttlSeconds int64, err error) {
-	if d.replica.Status().IsLeader() {
+	if d.raftGroup.Status().IsLeader() {
 		a, err := d.serveLeaseRequest(ctx, peerCallLeaseRenew, leaseRequest{keyspace, id})
 		if !errors.Is(err, lease.ErrNotPrimary) {
 			return a.LeaseTTLMillis / 1000, err

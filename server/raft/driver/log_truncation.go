@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/driver/retention"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 )
 
 // isFlushDue reports whether the engine should be flushed. The memory engine writes all its data in every
@@ -101,7 +101,7 @@ func (d *Driver) truncateLog(durable uint64) error {
 	return nil
 }
 
-// PrepareRestart speeds up the next startup; see replica.PrepareRestart. Call it after Close, and before
+// PrepareRestart speeds up the next startup; see raftgroup.PrepareRestart. Call it after Close, and before
 // closing the WAL and the state machine. It does nothing if the member failed or never started. If it fails,
 // the next startup is slower but no data is lost.
 func (d *Driver) PrepareRestart() {
@@ -120,7 +120,7 @@ func (d *Driver) prepareRestart() error {
 	flushed := d.logRetention.FlushedIndex()
 	// Snapshot transfers do not survive a restart, so stop retaining log entries for them.
 	d.logRetention.ClearSnapshotTransfers()
-	return replica.PrepareRestart(d.cfg.Log, d.cfg.Engines, d.stateMachine.Load(), flushed, d.shutdownTruncationIndex)
+	return raftgroup.PrepareRestart(d.cfg.Log, d.cfg.Engines, d.stateMachine.Load(), flushed, d.shutdownTruncationIndex)
 }
 
 // shutdownTruncationIndex returns the last index that can be removed from the Raft log at shutdown. A
@@ -164,7 +164,7 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 // WAL segments from being reclaimed, or 0 if there is none. Unlike normal truncation, it retains only the
 // entries that connected members still lack.
 func (d *Driver) truncationIndexToFreeWALSegments(first, durable uint64) uint64 {
-	for id, match := range d.replica.Status().MatchIndexByMember {
+	for id, match := range d.raftGroup.Status().MatchIndexByMember {
 		covered := d.logRetention.SafeTruncationIndexForMember(id, match)
 		if covered > 0 && covered+1 < first {
 			continue // the follower is behind the start of the log, and needs a snapshot anyway
@@ -185,7 +185,7 @@ func (d *Driver) truncationIndexToFreeWALSegments(first, durable uint64) uint64 
 // is unlimited while the volume has free space.
 func (d *Driver) isApplyBacklogFull() bool {
 	applied, maxBytes, isLimited := d.logRetention.ApplyBacklogLimit()
-	if !isLimited || d.groupLog.EntryBytesAfter(applied)-d.groupLog.EntryBytesAfter(d.replica.Status().CommitIndex) <= maxBytes {
+	if !isLimited || d.groupLog.EntryBytesAfter(applied)-d.groupLog.EntryBytesAfter(d.raftGroup.Status().CommitIndex) <= maxBytes {
 		return false
 	}
 	return d.cfg.WALHeadroomBytes == nil || d.cfg.WALHeadroomBytes() < 0
@@ -206,7 +206,7 @@ func (d *Driver) firstIndexNeededAfterSnapshots(first, keepFrom uint64) uint64 {
 		return index+maxRetainedLogEntries >= last && d.groupLog.EntryBytesAfter(index) <= maxBytes
 	}
 	isCaughtUp := func(match uint64) bool { return d.isFollowerCaughtUp(match, last) }
-	needed, dropped := d.logRetention.FirstNeededIndex(keepFrom, d.replica.Status().MatchIndexByMember, isCaughtUp, fits)
+	needed, dropped := d.logRetention.FirstNeededIndex(keepFrom, d.raftGroup.Status().MatchIndexByMember, isCaughtUp, fits)
 	for _, id := range dropped {
 		d.cfg.Logger.Warn("not enough space on the volume to retain the log entries that a member needs after its snapshot; the "+
 			"member will need another snapshot",

@@ -1,6 +1,6 @@
 package driver
 
-import "metastore.io/metastore/server/raft/replica"
+import "metastore.io/metastore/server/raft/raftgroup"
 
 // ManualDriver is a Driver that starts no goroutines. The simulator does the work of the five goroutines by
 // calling their steps in any order. A step must return before the next step of the same goroutine starts.
@@ -48,11 +48,11 @@ func tryReceiveSignal(wake <-chan struct{}) bool {
 	}
 }
 
-// Replica returns the driver's replica. It may be modified only through ScheduleReplicaCallback.
-func (m ManualDriver) Replica() *replica.Replica { return m.replica }
+// RaftGroup returns the driver's Raft group. It may be modified only through ScheduleRaftCallback.
+func (m ManualDriver) RaftGroup() *raftgroup.Group { return m.raftGroup }
 
-// ScheduleReplicaCallback queues f to be called with the replica in the next StepRaft.
-func (m ManualDriver) ScheduleReplicaCallback(f func(*replica.Replica) error) {
+// ScheduleRaftCallback queues f to be called with the Raft group in the next StepRaft.
+func (m ManualDriver) ScheduleRaftCallback(f func(*raftgroup.Group) error) {
 	m.inbox.scheduleCallback(f)
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/driver/membership"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -82,13 +82,13 @@ func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (respo
 		// This member is still the leader, because no other voter could take over. With several Raft groups, a
 		// leader cannot remove itself.
 		if len(d.stateMachine.Load().AdditionalGroups()) > 0 {
-			return peerCallResponse{}, replica.ErrUnhealthyCluster
+			return peerCallResponse{}, raftgroup.ErrUnhealthyCluster
 		}
 	}
 	if c.Kind == state.RemoveMember && len(d.stateMachine.Load().AdditionalGroups()) > 0 {
 		return d.removeFromAllGroups(ctx, c.Member.ID)
 	}
-	w, err := d.replica.Proposals.AddMemberChange(c)
+	w, err := d.raftGroup.Proposals.AddMemberChange(c)
 	if err != nil {
 		return peerCallResponse{}, err
 	}
@@ -112,7 +112,7 @@ func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (respo
 func (d *Driver) awaitLearnerCatchUp(ctx context.Context, id uint64) {
 	ctx, cancel := context.WithTimeout(ctx, learnerCatchUpTimeout)
 	defer cancel()
-	for errors.Is(membership.CheckLearnerReady(d.replica.Status(), id), replica.ErrLearnerNotReady) && !d.transport.ConnectedSince(id).IsZero() {
+	for errors.Is(membership.CheckLearnerReady(d.raftGroup.Status(), id), raftgroup.ErrLearnerNotReady) && !d.transport.ConnectedSince(id).IsZero() {
 		if d.sleep(ctx, learnerPollInterval) != nil {
 			return
 		}
@@ -128,7 +128,7 @@ func (d *Driver) checkLearnerReadyInOtherGroups(ctx context.Context, learner uin
 	}
 	for _, o := range d.cfg.Groups.driversExceptFirst() {
 		if o.isLeaderless.Load() {
-			return fmt.Errorf("group %d has no leader: %w", o.cfg.GroupID, replica.ErrLearnerNotReady)
+			return fmt.Errorf("group %d has no leader: %w", o.cfg.GroupID, raftgroup.ErrLearnerNotReady)
 		}
 		if _, err := o.callLeader(ctx, peerCallLearnerReady, body); err != nil {
 			return fmt.Errorf("group %d: %w", o.cfg.GroupID, err)
@@ -186,7 +186,7 @@ func (d *Driver) validateMemberChange(ctx context.Context, c state.MemberChange)
 // rejects a change for which too few members are started or healthy.
 func (d *Driver) checkMemberChangeSafety(m *state.Machine, c state.MemberChange) error {
 	if c.Kind == state.PromoteLearner {
-		if err := membership.CheckLearnerReady(d.replica.Status(), c.Member.ID); err != nil {
+		if err := membership.CheckLearnerReady(d.raftGroup.Status(), c.Member.ID); err != nil {
 			return err
 		}
 	}

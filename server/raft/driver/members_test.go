@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/raft/driver/membership"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
@@ -42,8 +42,8 @@ func TestLeaderWithoutSuccessorStays(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	_, err := d.ChangeMembers(ctx, membership.NewRemoveMemberChange(1))
-	if leaving := d.Machine().LeavingMemberIDs(); !errors.Is(err, replica.ErrUnhealthyCluster) || len(leaving) > 0 {
-		t.Errorf("the removal ended with %v, and %v are leaving; want %v, and nobody", err, leaving, replica.ErrUnhealthyCluster)
+	if leaving := d.Machine().LeavingMemberIDs(); !errors.Is(err, raftgroup.ErrUnhealthyCluster) || len(leaving) > 0 {
+		t.Errorf("the removal ended with %v, and %v are leaving; want %v, and nobody", err, leaving, raftgroup.ErrUnhealthyCluster)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestPromotionWaitsForLearner(t *testing.T) {
 		t.Fatal(err)
 	}
 	promote := state.MemberChange{Kind: state.PromoteLearner, Member: learner}
-	if _, err := d.ChangeMembers(t.Context(), promote); !errors.Is(err, replica.ErrLearnerNotReady) {
+	if _, err := d.ChangeMembers(t.Context(), promote); !errors.Is(err, raftgroup.ErrLearnerNotReady) {
 		t.Errorf("promoting a learner that stays behind: %v", err)
 	}
 	peer.stalledChecks.Store(3)

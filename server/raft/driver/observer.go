@@ -69,7 +69,7 @@ func (d *Driver) Stats() Stats {
 	return Stats{
 		SlowApplyCount: d.counters.slowApplyCount.Load(), LateHeartbeatCount: d.counters.lateHeartbeatCount.Load(),
 		FailedReadIndexCount: d.counters.failedReadCount.Load(),
-		SlowReadIndexCount:   d.replica.Reads.RetryCount(), InstallingSnapshot: d.counters.installingSnapshot.Load(),
+		SlowReadIndexCount:   d.raftGroup.Reads.RetryCount(), InstallingSnapshot: d.counters.installingSnapshot.Load(),
 	}
 }
 

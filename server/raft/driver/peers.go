@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 )
 
 // This file contains the methods that the peer transport calls, and the discovery of peer URLs.
@@ -23,7 +23,7 @@ func (d *Driver) ReceiveMessage(m *raftpb.Message) {
 
 // ReportUnreachable notifies Raft that messages of this group to a peer were dropped.
 func (d *Driver) ReportUnreachable(id uint64) {
-	d.inbox.scheduleCallback(func(r *replica.Replica) error {
+	d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 		r.ReportUnreachable(id)
 		return nil
 	})
@@ -31,7 +31,7 @@ func (d *Driver) ReportUnreachable(id uint64) {
 
 // HandleUnsentProposal requeues a forwarded proposal that the transport could not send.
 func (d *Driver) HandleUnsentProposal(m *raftpb.Message) {
-	d.inbox.scheduleCallback(func(r *replica.Replica) error {
+	d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 		r.HandleUnsentProposal(m.GetEntries())
 		return nil
 	})
@@ -39,12 +39,12 @@ func (d *Driver) HandleUnsentProposal(m *raftpb.Message) {
 
 // ShouldRejectRemovedMember reports whether to reject a member's connections because it was removed from the cluster.
 func (d *Driver) ShouldRejectRemovedMember(id uint64) bool {
-	return replica.ShouldNotifyRemovedMember(d.stateMachine.Load(), d.cfg.ID, id)
+	return raftgroup.ShouldNotifyRemovedMember(d.stateMachine.Load(), d.cfg.ID, id)
 }
 
 // HandleOwnRemoval is called when a peer reports that this member was removed from the cluster, and calls
 // Config.OnMemberRemoved. A removed member keeps running and voting until a peer tells it so; see
-// replica.ShouldNotifyRemovedMember.
+// raftgroup.ShouldNotifyRemovedMember.
 func (d *Driver) HandleOwnRemoval() {
 	d.memberRemovedOnce.Do(func() {
 		d.cfg.Logger.Warn("this member was removed from the cluster", "member", fmt.Sprintf("%x", d.cfg.ID))
@@ -56,7 +56,7 @@ func (d *Driver) HandleOwnRemoval() {
 
 // Disconnected handles the loss of the connection to a peer. Messages in flight may be lost.
 func (d *Driver) Disconnected(id uint64) {
-	d.inbox.scheduleCallback(func(r *replica.Replica) error {
+	d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 		r.HandleDisconnect(id)
 		return nil
 	})
@@ -161,7 +161,7 @@ func (d *Driver) updateTransportPeers() {
 // discoverLeader is called on every tick. While this member knows no leader or lacks its URLs, it asks the
 // peers for the member list once per election timeout.
 func (d *Driver) discoverLeader() {
-	if !d.isFirstGroup() || !d.peerDirectory.tryBeginMemberQuery(d.replica.Status().LeaderID, d.cfg.ID, d.cfg.ElectionTicks) {
+	if !d.isFirstGroup() || !d.peerDirectory.tryBeginMemberQuery(d.raftGroup.Status().LeaderID, d.cfg.ID, d.cfg.ElectionTicks) {
 		return
 	}
 	d.workerWG.Add(1)

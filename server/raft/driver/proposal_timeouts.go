@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 )
 
 // proposalChecksPerTimeout is how many times per request timeout the asynchronous proposals are checked for
@@ -51,7 +51,7 @@ func (d *Driver) expireProposals() {
 	// Clear the flag before scanning, so that a proposal that is added after the scan starts the timer again.
 	o.isArmed.Store(false)
 	now := time.Now()
-	late, morePending := d.replica.Proposals.ExpiredWaiters(now, limit)
+	late, morePending := d.raftGroup.Proposals.ExpiredWaiters(now, limit)
 	if morePending {
 		o.start(limit/proposalChecksPerTimeout, d.expireProposals)
 	}
@@ -61,7 +61,7 @@ func (d *Driver) expireProposals() {
 		if now.Sub(w.StartedAt) >= limit {
 			err = d.timeoutError()
 		}
-		w.Cancel(replica.ProposalReply{Err: err})
+		w.Cancel(raftgroup.ProposalReply{Err: err})
 	}
 }
 

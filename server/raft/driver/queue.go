@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 )
 
 // goroutineWorkQueue passes work from one goroutine to another, in order. It needs no limit of its own,
@@ -52,9 +52,9 @@ type raftInbox struct {
 
 	mu       sync.Mutex
 	messages []*raftpb.Message
-	// replicaCallbacks are functions that need the replica, such as completions from the WAL and apply goroutines and
+	// raftCallbacks are functions that need the Raft group, such as completions from the WAL and apply goroutines and
 	// reports from the transport. They are never dropped.
-	replicaCallbacks []func(*replica.Replica) error
+	raftCallbacks []func(*raftgroup.Group) error
 	// exitedPeerIDs lists the peers whose process has exited. The raft goroutine handles the exits after the
 	// queued messages, which may include the last ones from those peers.
 	exitedPeerIDs []uint64
@@ -69,9 +69,9 @@ func (b *raftInbox) addMessage(m *raftpb.Message) {
 	signalNonBlocking(b.wakeCh)
 }
 
-func (b *raftInbox) scheduleCallback(f func(*replica.Replica) error) {
+func (b *raftInbox) scheduleCallback(f func(*raftgroup.Group) error) {
 	b.mu.Lock()
-	b.replicaCallbacks = append(b.replicaCallbacks, f)
+	b.raftCallbacks = append(b.raftCallbacks, f)
 	b.mu.Unlock()
 	signalNonBlocking(b.wakeCh)
 }
@@ -83,10 +83,10 @@ func (b *raftInbox) addExitedPeer(peer uint64) {
 	signalNonBlocking(b.wakeCh)
 }
 
-func (b *raftInbox) takeAll() (messages []*raftpb.Message, calls []func(*replica.Replica) error, exited []uint64) {
+func (b *raftInbox) takeAll() (messages []*raftpb.Message, calls []func(*raftgroup.Group) error, exited []uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	messages, calls, exited = b.messages, b.replicaCallbacks, b.exitedPeerIDs
-	b.messages, b.replicaCallbacks, b.exitedPeerIDs = nil, nil, nil
+	messages, calls, exited = b.messages, b.raftCallbacks, b.exitedPeerIDs
+	b.messages, b.raftCallbacks, b.exitedPeerIDs = nil, nil, nil
 	return messages, calls, exited
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
 )
@@ -19,15 +19,15 @@ func (d *Driver) Machine() *state.Machine { return d.stateMachine.Load() }
 func (d *Driver) Hub() *watch.Hub { return d.cfg.WatchHub }
 
 // Status returns this member's view of the group.
-func (d *Driver) Status() replica.Status {
-	s := d.replica.Status()
+func (d *Driver) Status() raftgroup.Status {
+	s := d.raftGroup.Status()
 	m := d.stateMachine.Load()
 	s.AppliedIndex, _ = m.AppliedIndexAndTerm()
 	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
-	// Read the learner role from the state machine, because the replica's status may predate a snapshot that
+	// Read the learner role from the state machine, because the Raft group's status may predate a snapshot that
 	// was just installed.
 	s.IsLearner = m.IsLearner(d.cfg.ID)
-	s.PendingProposalCount, _ = d.replica.Proposals.PendingAndFailedCounts()
+	s.PendingProposalCount, _ = d.raftGroup.Proposals.PendingAndFailedCounts()
 	return s
 }
 
@@ -47,7 +47,7 @@ func (d *Driver) LastLogPosition() (index, term uint64) {
 // Propose proposes a command and waits until this member has applied it. It returns the result and the term
 // of the entry.
 func (d *Driver) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
-	w, err := d.replica.Proposals.Add(c)
+	w, err := d.raftGroup.Proposals.Add(c)
 	if err != nil {
 		return state.CommandResult{}, 0, err
 	}
@@ -57,8 +57,8 @@ func (d *Driver) Propose(ctx context.Context, c state.Command) (state.CommandRes
 
 // ProposeAsync is like Propose, but returns immediately and delivers the outcome to receiver. The caller
 // allocates w, and can call w.Cancel to stop waiting, which corresponds to canceling the context of Propose.
-func (d *Driver) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
-	if err := d.replica.Proposals.AddAsync(w, c, receiver); err != nil {
+func (d *Driver) ProposeAsync(w *raftgroup.ProposalWaiter, c state.Command, receiver raftgroup.ReplyReceiver) error {
+	if err := d.raftGroup.Proposals.AddAsync(w, c, receiver); err != nil {
 		return err
 	}
 	signalNonBlocking(d.inbox.wakeCh)
@@ -66,7 +66,7 @@ func (d *Driver) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiv
 	return nil
 }
 
-func (d *Driver) awaitProposal(ctx context.Context, w *replica.ProposalWaiter) (replica.ProposalReply, error) {
+func (d *Driver) awaitProposal(ctx context.Context, w *raftgroup.ProposalWaiter) (raftgroup.ProposalReply, error) {
 	signalNonBlocking(d.inbox.wakeCh)
 	timeout := acquireTimer(d.cfg.RequestTimeout)
 	defer releaseTimer(timeout)
@@ -74,11 +74,11 @@ func (d *Driver) awaitProposal(ctx context.Context, w *replica.ProposalWaiter) (
 	case r := <-w.Done():
 		return r, r.Err
 	case <-ctx.Done():
-		d.replica.Proposals.Abandon(w)
-		return replica.ProposalReply{}, ctx.Err()
+		d.raftGroup.Proposals.Abandon(w)
+		return raftgroup.ProposalReply{}, ctx.Err()
 	case <-timeout.C:
-		d.replica.Proposals.Abandon(w)
-		return replica.ProposalReply{}, d.timeoutError()
+		d.raftGroup.Proposals.Abandon(w)
+		return raftgroup.ProposalReply{}, d.timeoutError()
 	}
 }
 
@@ -110,10 +110,10 @@ func (d *Driver) withRequestTimeout(ctx context.Context) (context.Context, conte
 }
 
 func (d *Driver) timeoutError() error {
-	if d.replica.Status().LeaderID == 0 {
-		return fmt.Errorf("%w: %w", replica.ErrTimeout, replica.ErrNoLeader)
+	if d.raftGroup.Status().LeaderID == 0 {
+		return fmt.Errorf("%w: %w", raftgroup.ErrTimeout, raftgroup.ErrNoLeader)
 	}
-	return replica.ErrTimeout
+	return raftgroup.ErrTimeout
 }
 
 // ReadBarrier returns once this member has applied every write that any member acknowledged before the call.
@@ -127,7 +127,7 @@ var errLeaderChanged = errors.New("driver: the leader changed")
 // readBarrier implements ReadBarrier. If the channel changed is closed first, it stops waiting and returns
 // errLeaderChanged.
 func (d *Driver) readBarrier(ctx context.Context, changed <-chan struct{}) error {
-	done, err := d.replica.Reads.Add()
+	done, err := d.raftGroup.Reads.Add()
 	if err != nil {
 		return err
 	}
@@ -143,11 +143,11 @@ func (d *Driver) readBarrier(ctx context.Context, changed <-chan struct{}) error
 
 // CanReadNow reports whether ReadBarrier would return immediately, which is the case when this member is the
 // leader and the only voter.
-func (d *Driver) CanReadNow() bool { return d.replica.Reads.CanReadNow() }
+func (d *Driver) CanReadNow() bool { return d.raftGroup.Reads.CanReadNow() }
 
 // awaitApplied returns once this member has applied the entry at index.
 func (d *Driver) awaitApplied(ctx context.Context, index uint64) error {
-	done, err := d.replica.Reads.WaitApplied(index)
+	done, err := d.raftGroup.Reads.WaitApplied(index)
 	if err != nil {
 		return err
 	}
@@ -161,15 +161,15 @@ func (d *Driver) awaitReadResult(ctx context.Context, done <-chan error, changed
 	case err := <-done:
 		return err
 	case <-changed:
-		d.replica.Reads.Abandon(done)
+		d.raftGroup.Reads.Abandon(done)
 		return errLeaderChanged
 	case <-ctx.Done():
 		d.counters.failedReadCount.Add(1)
-		d.replica.Reads.Abandon(done)
+		d.raftGroup.Reads.Abandon(done)
 		return ctx.Err()
 	case <-timeout.C:
 		d.counters.failedReadCount.Add(1)
-		d.replica.Reads.Abandon(done)
+		d.raftGroup.Reads.Abandon(done)
 		return d.timeoutError()
 	}
 }

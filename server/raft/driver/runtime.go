@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -34,10 +34,10 @@ func (systemRuntime) Wait(ctx context.Context, c <-chan struct{}) error {
 	}
 }
 
-// waitUnlessStopped blocks until c is closed, or returns replica.ErrStopped when the driver stops.
+// waitUnlessStopped blocks until c is closed, or returns raftgroup.ErrStopped when the driver stops.
 func (d *Driver) waitUnlessStopped(c <-chan struct{}) error {
 	if d.cfg.Runtime.Wait(d.ctx, c) != nil {
-		return replica.ErrStopped
+		return raftgroup.ErrStopped
 	}
 	return nil
 }
@@ -52,7 +52,7 @@ func (d *Driver) sleep(ctx context.Context, delay time.Duration) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-d.ctx.Done():
-		return replica.ErrStopped
+		return raftgroup.ErrStopped
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/state"
 )
@@ -21,7 +21,7 @@ const snapshotSendTimeout = 6 * time.Hour
 // sent one snapshot at a time, with backoff after a failure.
 func (d *Driver) startSendingSnapshot(m *raftpb.Message) {
 	to := m.GetTo()
-	if !d.logRetention.MaySendSnapshot(to, d.replica.Status().MatchIndexByMember[to], d.cfg.Runtime.Now()) {
+	if !d.logRetention.MaySendSnapshot(to, d.raftGroup.Status().MatchIndexByMember[to], d.cfg.Runtime.Now()) {
 		return
 	}
 	// Register the transfer before the snapshot is taken, so that no entry after the snapshot is truncated.
@@ -39,7 +39,7 @@ func (d *Driver) startSendingSnapshot(m *raftpb.Message) {
 		if err != nil {
 			d.cfg.Logger.Warn("failed to send a snapshot; will retry", "peer", fmt.Sprintf("%x", to), "after", backoff.String(), "error", err)
 		}
-		d.inbox.scheduleCallback(func(r *replica.Replica) error {
+		d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 			r.ReportSnapshot(to, err == nil)
 			return nil
 		})
@@ -52,13 +52,13 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 		return fmt.Errorf("take a snapshot of the state machine: %w", err)
 	}
 	defer func() { _ = snap.Close() }() // the snapshot is only read, so a Close error does not matter
-	msg := replica.NewSnapshotMessage(m, snap.Index, snap.Term, snap.ConfState)
+	msg := raftgroup.NewSnapshotMessage(m, snap.Index, snap.Term, snap.ConfState)
 	ctx, cancel := context.WithTimeout(d.ctx, snapshotSendTimeout)
 	defer cancel()
 	started := time.Now()
 	d.cfg.Logger.Info("sending snapshot", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index)
 	err = d.transport.SendSnapshot(ctx, msg, func(w io.Writer) error {
-		return replica.WriteSnapshot(leadershipCheckingWriter{w, d, m.GetTerm()}, d.FeatureLevel(), d.cfg.GroupID, snap.Index, snap.Term, snap)
+		return raftgroup.WriteSnapshot(leadershipCheckingWriter{w, d, m.GetTerm()}, d.FeatureLevel(), d.cfg.GroupID, snap.Index, snap.Term, snap)
 	})
 	if err == nil {
 		d.cfg.Logger.Info("snapshot sent", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index, "took", time.Since(started).String())
@@ -85,7 +85,7 @@ func (w leadershipCheckingWriter) Write(b []byte) (int, error) {
 // receivedSnapshot is a complete and durable snapshot, stored in a new engine next to the current one.
 type receivedSnapshot struct {
 	index uint64
-	*replica.EngineImport
+	*raftgroup.EngineImport
 	// raftDecidedCh is closed once Raft has either accepted the snapshot for installation or ignored it.
 	raftDecidedCh  chan struct{}
 	acceptedByRaft bool // whether Raft will install the snapshot; valid once raftDecidedCh is closed
@@ -100,13 +100,13 @@ func (d *Driver) ReceiveSnapshot(_ context.Context, m *raftpb.Message, r io.Read
 	d.snapshotReceiveMu.Lock()
 	defer d.snapshotReceiveMu.Unlock()
 	if d.ctx.Err() != nil {
-		return replica.ErrStopped
+		return raftgroup.ErrStopped
 	}
 	imp, err := d.importSnapshot(m, r)
 	if err != nil {
 		return err
 	}
-	d.inbox.scheduleCallback(func(r *replica.Replica) error {
+	d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 		d.snapshotAwaitingRaftDecision = imp
 		if d.admissionGate.shouldDropMessage(m) {
 			return nil // this member may not participate in Raft yet, so the snapshot is ignored and then removed
@@ -144,11 +144,11 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 	}
 	reserving := &diskSpaceReservingEngine{Engine: imp.Engine, reservations: &d.spaceReservations}
 	begin, timed := time.Now(), &flushTimingEngine{Engine: reserving}
-	index, term, err := replica.ReadSnapshot(r, d.cfg.GroupID, timed)
+	index, term, err := raftgroup.ReadSnapshot(r, d.cfg.GroupID, timed)
 	md := m.GetSnapshot().GetMetadata()
 	if err == nil && (index != md.GetIndex() || term != md.GetTerm()) {
 		err = fmt.Errorf("%w: it contains index %d and term %d, but its Raft message has index %d and term %d",
-			replica.ErrSnapshotCorrupt, index, term, md.GetIndex(), md.GetTerm())
+			raftgroup.ErrSnapshotCorrupt, index, term, md.GetIndex(), md.GetTerm())
 	}
 	if err != nil {
 		defer d.releaseSnapshotSpace(reserving.reservedBytes)
@@ -166,7 +166,7 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 // and if so queues the snapshot for installation. Raft accepts a snapshot by including it in a WAL append,
 // which the caller passes as a. At the end of each Raft loop iteration the caller passes nil: a snapshot that
 // was not accepted by then has been ignored.
-func (d *Driver) recordRaftSnapshotDecision(a *replica.AppendBatch) {
+func (d *Driver) recordRaftSnapshotDecision(a *raftgroup.AppendBatch) {
 	if d.snapshotAwaitingRaftDecision == nil {
 		return
 	}
@@ -185,7 +185,7 @@ func (d *Driver) recordRaftSnapshotDecision(a *replica.AppendBatch) {
 // for a new member, which learns its first term from the snapshot message. Otherwise a crash right after the
 // installation would leave a state machine without a WAL, which looks like data loss at the next startup. The
 // commit index is written later, with the log reset.
-func (d *Driver) persistInitialTerm(a *replica.AppendBatch) error {
+func (d *Driver) persistInitialTerm(a *raftgroup.AppendBatch) error {
 	hard := a.WALWrite.HardState
 	if hard == nil || d.groupLog.HardState() != nil {
 		return nil
@@ -204,7 +204,7 @@ func (d *Driver) persistInitialTerm(a *replica.AppendBatch) error {
 // it is built. If the process runs out of memory and is killed, the next startup finds the snapshot and
 // builds only one index, instead of the leader resending the snapshot forever. If the new state cannot be
 // opened, the switch is reverted and the next startup uses the old engine.
-func (d *Driver) installSnapshot(a *replica.AppendBatch) error {
+func (d *Driver) installSnapshot(a *raftgroup.AppendBatch) error {
 	d.counters.installingSnapshot.Store(true)
 	defer d.counters.installingSnapshot.Store(false)
 	index := a.Snapshot.GetMetadata().GetIndex()
@@ -258,6 +258,6 @@ func (d *Driver) installSnapshot(a *replica.AppendBatch) error {
 // Raft send another snapshot. It is called on every tick.
 func (d *Driver) retryFailedSnapshots() {
 	for _, id := range d.logRetention.MembersDueForSnapshotRetry(d.cfg.Runtime.Now()) {
-		d.replica.ReportSnapshot(id, false)
+		d.raftGroup.ReportSnapshot(id, false)
 	}
 }

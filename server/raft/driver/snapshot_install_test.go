@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
@@ -45,12 +45,12 @@ func snapshotFor(t *testing.T, d *Driver) (*raftpb.Message, io.Reader) {
 	}
 	defer func() { _ = snap.Close() }() // the snapshot is only read, so a Close error does not matter
 	var stream bytes.Buffer
-	if err := replica.WriteSnapshot(&stream, state.MaxSupportedFeatureLevel, 1, snap.Index, snap.Term, snap); err != nil {
+	if err := raftgroup.WriteSnapshot(&stream, state.MaxSupportedFeatureLevel, 1, snap.Index, snap.Term, snap); err != nil {
 		t.Fatal(err)
 	}
 	leader, self, term := uint64(2), d.cfg.ID, snap.Term+1
 	m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &leader, To: &self, Term: &term}
-	return replica.NewSnapshotMessage(m, snap.Index, snap.Term, snap.ConfState), &stream
+	return raftgroup.NewSnapshotMessage(m, snap.Index, snap.Term, snap.ConfState), &stream
 }
 
 // unreadableOpener opens engines whose keys cannot be read once they are flushed. onRead is called before
@@ -139,7 +139,7 @@ func (d undeletableFS) RemoveAll(name string) error {
 func TestUnremovableOldEngineIsNotFatal(t *testing.T) {
 	fs := memdisk.New(1)
 	d := newDriver(t, fs, 1)
-	engines, e, err := replica.OpenEngines(undeletableFS{fs}, "/engine", memory.Opener{FS: fs})
+	engines, e, err := raftgroup.OpenEngines(undeletableFS{fs}, "/engine", memory.Opener{FS: fs})
 	if err := errors.Join(err, e.Close()); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/raft/driver/retention"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
@@ -90,10 +90,10 @@ func TestRejectedSnapshotBacksOff(t *testing.T) {
 	d, peers := newDriver(t, memdisk.New(1), 1, 1, 2, 3), &snapshotRejectingPeers{}
 	d.Start(peers, nil)
 	defer d.Close()
-	m := replica.NewSnapshotMessage(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: new(uint64(2))}, 1, 1, d.Machine().ConfState())
+	m := raftgroup.NewSnapshotMessage(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: new(uint64(2))}, 1, 1, d.Machine().ConfState())
 	ask := func() (failures int) {
 		requested := make(chan struct{})
-		d.inbox.scheduleCallback(func(*replica.Replica) error {
+		d.inbox.scheduleCallback(func(*raftgroup.Group) error {
 			d.startSendingSnapshot(m)
 			close(requested)
 			return nil

@@ -81,7 +81,7 @@ func (s *watchHubRegistry) findHub(id state.KeyspaceID) *keyspaceWatchHub {
 	return s.hubsByKeyspaceID[id]
 }
 
-// PublishKeyspaces implements replica.WatchEventSink.
+// PublishKeyspaces implements raftgroup.WatchEventSink.
 func (s *watchHubRegistry) PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
 	for _, e := range events {
 		if h := s.findHub(e.Keyspace.ID()); h != nil {
@@ -165,7 +165,7 @@ func (s *watchHubRegistry) removeHub(h keyspaceWatchHub) {
 	delete(s.hubsByOriginalID, h.originalKeyspaceID)
 }
 
-// KeyspaceNeedsPrevKV implements replica.WatchEventSink.
+// KeyspaceNeedsPrevKV implements raftgroup.WatchEventSink.
 func (s *watchHubRegistry) KeyspaceNeedsPrevKV(id state.KeyspaceID) bool {
 	h := s.findHub(id)
 	return h != nil && h.NeedsPrevKV()

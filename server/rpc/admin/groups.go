@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
@@ -49,7 +49,7 @@ func (s *GroupsServer) List(ctx context.Context, _ *metastorepb.GroupListRequest
 	return resp, nil
 }
 
-func groupToProto(g replica.GroupStatus) *metastorepb.Group {
+func groupToProto(g raftgroup.GroupStatus) *metastorepb.Group {
 	return &metastorepb.Group{
 		Id: uint32(g.GroupID), Leader: g.LeaderID, RaftTerm: g.Term, RaftAppliedIndex: g.AppliedIndex,
 		Keyspaces: int64(g.KeyspaceCount), SizeBytes: g.SizeBytes,

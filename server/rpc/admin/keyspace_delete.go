@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
@@ -86,7 +86,7 @@ func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceU
 
 // findSoftDeletedKeyspace returns the most recently soft-deleted keyspace with the given name and, unless id is 0,
 // the given ID. It returns nil if there is none.
-func (s *KeyspacesServer) findSoftDeletedKeyspace(name string, id state.KeyspaceID) (last *replica.SoftDeletedKeyspace) {
+func (s *KeyspacesServer) findSoftDeletedKeyspace(name string, id state.KeyspaceID) (last *raftgroup.SoftDeletedKeyspace) {
 	for _, k := range s.opts.Catalog.SoftDeletedKeyspaces() {
 		if k.Name == name && (id == 0 || id == k.ID) {
 			last = &k

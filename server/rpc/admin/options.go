@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
@@ -101,7 +101,7 @@ type Backend interface {
 	Keyspace() *state.Keyspace
 	Hub() *watch.Hub
 	Info() *state.KeyspaceInfo
-	Status() replica.Status
+	Status() raftgroup.Status
 	MemberFeatureLevels(ctx context.Context) []state.MemberFeatureLevels
 	FinishUpgrade(ctx context.Context) (state.FeatureLevel, error)
 }
@@ -133,7 +133,7 @@ type KeyspaceCatalog interface {
 	// PurgeKeyspace permanently deletes a soft-deleted keyspace.
 	PurgeKeyspace(ctx context.Context, id state.KeyspaceID) error
 	// SoftDeletedKeyspaces returns the soft-deleted keyspaces in the order of their deletion.
-	SoftDeletedKeyspaces() []replica.SoftDeletedKeyspace
+	SoftDeletedKeyspaces() []raftgroup.SoftDeletedKeyspace
 	// BeginImport marks an import of the named keyspace as running on this member, and must be called before
 	// CreateKeyspace. Calling end removes the mark; if the import is incomplete by then, the cluster soon
 	// deletes the keyspace.
@@ -152,6 +152,6 @@ type KeyspaceCatalog interface {
 	ProposeImport(ctx context.Context, identity auth.Identity, k *state.Keyspace, c state.Command) error
 
 	// AddGroup adds a Raft group and returns when it is ready for use.
-	AddGroup(ctx context.Context, identity auth.Identity) (replica.GroupStatus, error)
-	GroupStatus() []replica.GroupStatus
+	AddGroup(ctx context.Context, identity auth.Identity) (raftgroup.GroupStatus, error)
+	GroupStatus() []raftgroup.GroupStatus
 }

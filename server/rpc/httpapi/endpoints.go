@@ -21,14 +21,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/state"
 )
 
 // Member is this member's replica of one keyspace. It is safe for concurrent use.
 type Member interface {
-	Status() replica.Status
+	Status() raftgroup.Status
 	Keyspace() *state.Keyspace
 	// ReadBarrier blocks until Keyspace contains every write that was acknowledged before the call.
 	ReadBarrier(ctx context.Context) error

@@ -11,18 +11,18 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/engine/memory"
 	"metastore.io/metastore/server/store/state"
 )
 
 // testMember is a Member whose reads always succeed.
 type testMember struct {
-	status replica.Status
+	status raftgroup.Status
 	m      *state.Machine
 }
 
-func (m *testMember) Status() replica.Status                { return m.status }
+func (m *testMember) Status() raftgroup.Status              { return m.status }
 func (m *testMember) Keyspace() *state.Keyspace             { return m.m.Keyspace }
 func (m *testMember) ReadBarrier(context.Context) error     { return nil }
 func (m *testMember) ProbeRead(context.Context, bool) error { return nil }
@@ -38,7 +38,7 @@ func newEndpoints(t *testing.T) (*Endpoints, *testMember) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = machine.Close() })
-	m := &testMember{m: machine, status: replica.Status{ID: 0xa1, LeaderID: 0xa1, Term: 5, CommitIndex: 1, AppliedIndex: 1}}
+	m := &testMember{m: machine, status: raftgroup.Status{ID: 0xa1, LeaderID: 0xa1, Term: 5, CommitIndex: 1, AppliedIndex: 1}}
 	registry, checks := prometheus.NewRegistry(), NewHealthCheckMetrics()
 	if err := checks.Register(registry); err != nil {
 		t.Fatal(err)

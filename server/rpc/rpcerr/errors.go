@@ -8,7 +8,7 @@ import (
 	"context"
 	"errors"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/mvcc"
@@ -61,18 +61,18 @@ var grpcErrorTranslations = []struct{ internalErr, grpcErr error }{
 	{state.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
 	{state.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
 	{state.ErrLastVoter, rpctypes.ErrGRPCMemberNotEnoughStarted},
-	{replica.ErrNotEnoughStartedMembers, rpctypes.ErrGRPCMemberNotEnoughStarted},
-	{replica.ErrLearnerNotReady, rpctypes.ErrGRPCLearnerNotReady},
-	{replica.ErrUnhealthyCluster, rpctypes.ErrGRPCUnhealthy},
-	{replica.ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
-	{replica.ErrLeaderTransferTimeout, status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")},
+	{raftgroup.ErrNotEnoughStartedMembers, rpctypes.ErrGRPCMemberNotEnoughStarted},
+	{raftgroup.ErrLearnerNotReady, rpctypes.ErrGRPCLearnerNotReady},
+	{raftgroup.ErrUnhealthyCluster, rpctypes.ErrGRPCUnhealthy},
+	{raftgroup.ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
+	{raftgroup.ErrLeaderTransferTimeout, status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")},
 
-	{replica.ErrTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests},
-	{replica.ErrStopped, rpctypes.ErrGRPCStopped},
+	{raftgroup.ErrTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests},
+	{raftgroup.ErrStopped, rpctypes.ErrGRPCStopped},
 	// ErrConnectionLost also matches ErrTimeout, so it must come first.
-	{replica.ErrConnectionLost, rpctypes.ErrGRPCTimeoutDueToConnectionLost},
-	{replica.ErrTimeout, rpctypes.ErrGRPCTimeout},
-	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
+	{raftgroup.ErrConnectionLost, rpctypes.ErrGRPCTimeoutDueToConnectionLost},
+	{raftgroup.ErrTimeout, rpctypes.ErrGRPCTimeout},
+	{raftgroup.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 }
 
 // ToGRPC translates an internal error into the gRPC status error that clients expect. A wrapped status error
@@ -84,7 +84,7 @@ func ToGRPC(err error) error {
 		return wire.GRPCStatus().Err()
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return status.FromContextError(err).Err()
-	case errors.Is(err, replica.ErrTimeout) && errors.Is(err, replica.ErrNoLeader):
+	case errors.Is(err, raftgroup.ErrTimeout) && errors.Is(err, raftgroup.ErrNoLeader):
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
 	case errors.Is(err, state.ErrNoDefragmentSpace), errors.Is(err, state.ErrResponseUnavailable), errors.Is(err, state.ErrNoSpaceForKeyspaceCopy):
 		return status.Error(codes.ResourceExhausted, err.Error())

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -20,7 +20,7 @@ func TestErrorTexts(t *testing.T) {
 			t.Errorf("%v became %v", e.internalErr, got)
 		}
 	}
-	both := fmt.Errorf("%w: %w", replica.ErrTimeout, replica.ErrNoLeader)
+	both := fmt.Errorf("%w: %w", raftgroup.ErrTimeout, raftgroup.ErrNoLeader)
 	if got := ToGRPC(both); !errors.Is(got, rpctypes.ErrGRPCTimeoutDueToLeaderFail) {
 		t.Errorf("timeout without leader: %v", got)
 	}

@@ -5,7 +5,7 @@ import (
 	"path"
 	"strings"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
@@ -80,7 +80,7 @@ func (r *process) explainedByBitFlip(err error) bool {
 	if !m.hasBitFlip {
 		return false
 	}
-	corrupt := errors.Is(err, wal.ErrCorrupt) || errors.Is(err, engine.ErrCorrupt) || errors.Is(err, replica.ErrLogInconsistent)
+	corrupt := errors.Is(err, wal.ErrCorrupt) || errors.Is(err, engine.ErrCorrupt) || errors.Is(err, raftgroup.ErrLogInconsistent)
 	text := err.Error()
 	if !corrupt || !strings.Contains(text, dataDir+"/") || !strings.Contains(text, "offset ") {
 		w.failf("member %d stops for a flipped bit and does not say so with file and offset: %v", m.id, err)

@@ -195,7 +195,7 @@ func (w *world) submitToDriver(r *process, o *op) {
 	w.clients.pending++
 	w.tracef("%d is asked: %s", r.m.id, o)
 	if o.isReadOnly() {
-		done, err := g.replica.Reads.Add()
+		done, err := g.raftGroup.Reads.Add()
 		if err != nil {
 			w.failf("read: %v", err)
 		}
@@ -204,7 +204,7 @@ func (w *world) submitToDriver(r *process, o *op) {
 		}
 	} else {
 		o.proposed = o.command(w)
-		waiter, err := g.replica.Proposals.Add(o.proposed)
+		waiter, err := g.raftGroup.Proposals.Add(o.proposed)
 		if err != nil {
 			w.failf("propose: %v", err)
 		}
@@ -216,7 +216,7 @@ func (w *world) submitToDriver(r *process, o *op) {
 		if !o.ended {
 			o.timedOutAt = w.now
 			if o.waiter != nil {
-				g.replica.Proposals.Abandon(o.waiter)
+				g.raftGroup.Proposals.Abandon(o.waiter)
 			}
 			w.finishOp(o)
 		}

@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -20,7 +20,7 @@ var commandBugs = []injectedBug{
 
 // alterCommands returns the entries with their commands altered by the injected bug, if it is one of
 // commandBugs.
-func (w *world) alterCommands(a *replica.ApplyBatch) *replica.ApplyBatch {
+func (w *world) alterCommands(a *raftgroup.ApplyBatch) *raftgroup.ApplyBatch {
 	if !slices.Contains(commandBugs, w.bug) {
 		return a
 	}

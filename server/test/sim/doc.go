@@ -2,7 +2,7 @@
 // files. One seed determines everything in a run: virtual time, the network, each member's disk and clock,
 // the clients and watchers, and the injected faults.
 //
-// The members run the production code of the packages driver, replica, wal, state, mvcc, lease and watch, and
+// The members run the production code of the packages driver, raftgroup, wal, state, mvcc, lease and watch, and
 // of the memory engine. In production, the driver's five goroutines run whenever they have work. Here the
 // seed decides which of them takes the next step (see driver.ManualDriver). A step runs as a coroutine that can be
 // preempted at every disk operation, so a crash, or any action of another goroutine or member, can fall
@@ -124,25 +124,25 @@
 //
 //   - A process was killed in Import.Activate after renaming CURRENT, but before the rename was durable. A
 //     power failure then brought back the old engine, although the log had already been reset
-//     (replica.TestInterruptedActivateIsDurable).
+//     (raftgroup.TestInterruptedActivateIsDurable).
 //   - A leader stopped with an error when its own removal took effect during a write
-//     (replica.TestAppendDoneAfterRemoval).
-//   - Superseded proposals were proposed again in random order (replica.TestProposalsSupersededInOrder).
+//     (raftgroup.TestAppendDoneAfterRemoval).
+//   - Superseded proposals were proposed again in random order (raftgroup.TestProposalsSupersededInOrder).
 //   - A process was killed after renaming a new WAL segment. A power failure then lost the name, and synced
 //     appends with it (wal.Log.recover syncs the directory).
 //   - One of two voters was removed and stopped. The other lost the committed removal in a crash, or had not
-//     learned of it yet, and could never be elected again (replica.delayMemberChange,
+//     learned of it yet, and could never be elected again (raftgroup.delayMemberChange,
 //     driver.Driver.HandleOwnRemoval).
 //   - CURRENT had no checksum. After a bit flip it named another engine, so the real engine was removed and
-//     an empty one opened (replica.TestEnginesRejectCorruptCurrent).
+//     an empty one opened (raftgroup.TestEnginesRejectCorruptCurrent).
 //   - A lease was renewed after its revocation had been proposed, because the clock had jumped back. The
 //     revocation still took effect (lease.TestReportedLeaseStaysExpired).
 //   - A candidate was elected by the other members' votes before its own term was durable. After a power
-//     failure it won the same term again, and overwrote committed entries (replica.holdVotes).
+//     failure it won the same term again, and overwrote committed entries (raftgroup.holdVotes).
 //   - The leader of two voters was removed while it had a longer log than the other voter. The other did not
-//     know the commit index, and never got the vote that it needed (replica.favorOnlyVoter).
+//     know the commit index, and never got the vote that it needed (raftgroup.favorOnlyVoter).
 //   - One of two voters was removed, and stopped because a learner told it so. The other lost power before it
-//     learned that the removal was committed (replica.ShouldNotifyRemovedMember).
+//     learned that the removal was committed (raftgroup.ShouldNotifyRemovedMember).
 //   - A member deleted a keyspace and created another with the same name in one batch. It could not find the
 //     new keyspace by name, and let a third take the name, which the other members rejected
 //     (state.TestNameOfDeletedKeyspace).

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
@@ -80,7 +80,7 @@ type checkedApplier struct {
 	g *groupDriver
 }
 
-func (a checkedApplier) Apply(entries *replica.ApplyBatch) (replica.ApplyResult, error) {
+func (a checkedApplier) Apply(entries *raftgroup.ApplyBatch) (raftgroup.ApplyResult, error) {
 	g, w := a.g, a.g.r.w
 	g.oracle.beforeApply(g, entries)
 	done, err := a.Applier.Apply(w.alterCommands(w.injectReorder(entries)))
@@ -106,7 +106,7 @@ func (a checkedApplier) HandleSnapshotInstalled(index uint64) {
 	g.oracle.afterSnapshotInstall(g, index)
 }
 
-func termsOf(entries *replica.ApplyBatch) (terms []uint64) {
+func termsOf(entries *raftgroup.ApplyBatch) (terms []uint64) {
 	for _, e := range entries.Entries {
 		if n := len(terms); n == 0 || terms[n-1] != e.GetTerm() {
 			terms = append(terms, e.GetTerm())
@@ -144,7 +144,7 @@ func (e checkedEvents) Reset(watch.HistorySource) {
 
 // checkedKeyspaceEvents is like checkedEvents, for keyspaces other than the default one.
 type checkedKeyspaceEvents struct {
-	replica.WatchEventSink
+	raftgroup.WatchEventSink
 	g *groupDriver
 }
 
@@ -182,7 +182,7 @@ func (r *process) stopIfRemoved() {
 		return
 	}
 	for _, m := range r.w.members {
-		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && replica.ShouldNotifyRemovedMember(m.process.first.machine(), m.id, r.m.id) {
+		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && raftgroup.ShouldNotifyRemovedMember(m.process.first.machine(), m.id, r.m.id) {
 			r.removedByPeers()
 			return
 		}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
@@ -35,12 +35,12 @@ type groupDriver struct {
 	durable *durable
 	oracle  *groupOracle
 
-	engines *replica.Engines
+	engines *raftgroup.Engines
 	// opened is the state machine that was opened at startup. See machine for the current one.
-	opened  *state.Machine
-	hub     *watch.Hub
-	driver  driver.ManualDriver
-	replica *replica.Replica
+	opened    *state.Machine
+	hub       *watch.Hub
+	driver    driver.ManualDriver
+	raftGroup *raftgroup.Group
 
 	// busy is set while a loop runs a step, and scheduled while a step is queued. rerun is set if the loop
 	// was woken during its step and needs another one.
@@ -90,10 +90,10 @@ func (g *groupDriver) applied() uint64 {
 	return index
 }
 
-func (g *groupDriver) log() *wal.Group { return replica.GroupLog(g.r.log, g.id) }
+func (g *groupDriver) log() *wal.Group { return raftgroup.GroupLog(g.r.log, g.id) }
 
 // isLeader reports whether the member believes that it is the group's leader.
-func (g *groupDriver) isLeader() bool { return g.replica.Status().IsLeader() }
+func (g *groupDriver) isLeader() bool { return g.raftGroup.Status().IsLeader() }
 
 // wakeLoops schedules a step for each loop that the driver has woken.
 func (g *groupDriver) wakeLoops() {
@@ -175,14 +175,14 @@ func (g *groupDriver) step(o loop) (more bool, err error) {
 }
 
 // doInRaftLoop queues f for the next Raft step.
-func (g *groupDriver) doInRaftLoop(f func(*replica.Replica) error) {
-	g.driver.ScheduleReplicaCallback(f)
+func (g *groupDriver) doInRaftLoop(f func(*raftgroup.Group) error) {
+	g.driver.ScheduleRaftCallback(f)
 	g.wakeLoops()
 }
 
 // transferTo starts a leadership transfer to a member.
 func (g *groupDriver) transferTo(id uint64) {
-	g.doInRaftLoop(func(p *replica.Replica) error { p.TransferLeader(id); return nil })
+	g.doInRaftLoop(func(p *raftgroup.Group) error { p.TransferLeader(id); return nil })
 }
 
 // startTicking wakes the Raft and apply loops, and starts the ticker.
@@ -209,7 +209,7 @@ func (g *groupDriver) tick() {
 
 // checkState checks the invariants that must hold between any two steps.
 func (g *groupDriver) checkState() {
-	w, s, m, log := g.r.w, g.replica.Status(), g.machine(), g.log()
+	w, s, m, log := g.r.w, g.raftGroup.Status(), g.machine(), g.log()
 	applied, _ := m.AppliedIndexAndTerm()
 	switch {
 	case applied < g.appliedIndex:
@@ -244,7 +244,7 @@ func (g *groupDriver) config() driver.Config {
 		Log: &checkedLog{Log: r.log, g: g}, Engines: g.engines, StateMachine: g.opened, WatchHub: g.hub, EventSink: checkedEvents{g.hub, g},
 		Runtime: simRuntime{r}, Observer: expiryObserver{driver.NopObserver{}, g}, Logger: discardLogger,
 		WrapApplier:   func(a driver.Applier) driver.Applier { return checkedApplier{a, g} },
-		WrapEventSink: func(e replica.WatchEventSink) replica.WatchEventSink { return checkedKeyspaceEvents{e, g} },
+		WrapEventSink: func(e raftgroup.WatchEventSink) raftgroup.WatchEventSink { return checkedKeyspaceEvents{e, g} },
 		TickInterval:  time.Duration(p.tick) * time.Microsecond, ElectionTicks: electionTicks,
 		PreVote: p.preVote, InitialElectionTickAdvance: true,
 		FlushAfterEntries: p.snapshotEntries, SnapshotCatchUpEntries: p.catchUpEntries, CompactionBatchRows: p.compactRows, MinKeysForIndexCheckpoint: p.minCheckpointKeys, LogLimits: p.logLimits,

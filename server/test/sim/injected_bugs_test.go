@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
@@ -141,7 +141,7 @@ func (w *world) injectLogBugs(write wal.Write) wal.Write {
 }
 
 // injectReorder implements bugReorder.
-func (w *world) injectReorder(a *replica.ApplyBatch) *replica.ApplyBatch {
+func (w *world) injectReorder(a *raftgroup.ApplyBatch) *raftgroup.ApplyBatch {
 	if w.bug != bugReorder || len(a.Entries) < 2 || !w.chance(0.3) {
 		return a
 	}
@@ -177,13 +177,13 @@ func (g *groupDriver) omitKeyspaces(stream []byte) []byte {
 	if err != nil {
 		w.failf("open an engine: %v", err)
 	}
-	index, term, err := replica.ReadSnapshot(bytes.NewReader(stream), g.id, e)
+	index, term, err := raftgroup.ReadSnapshot(bytes.NewReader(stream), g.id, e)
 	b := engine.NewBatch()
 	for s := range engine.Space(engine.SpaceCount) {
 		b.DeleteRange(s, engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey())
 	}
 	var out bytes.Buffer
-	if err := errors.Join(err, e.Apply(b), replica.WriteSnapshot(&out, state.MaxSupportedFeatureLevel, g.id, index, term, e), e.Close()); err != nil {
+	if err := errors.Join(err, e.Apply(b), raftgroup.WriteSnapshot(&out, state.MaxSupportedFeatureLevel, g.id, index, term, e), e.Close()); err != nil {
 		w.failf("write another snapshot: %v", err)
 	}
 	return out.Bytes()
@@ -197,7 +197,7 @@ func (g *groupDriver) removeUnknown() {
 	conf := g.machine().ConfState()
 	for _, id := range slices.Concat(conf.Learners, conf.Voters) {
 		if !confHasMember(g.confAtOpen, id) {
-			if _, err := g.replica.Proposals.AddMemberChange(state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: id}}); err != nil {
+			if _, err := g.raftGroup.Proposals.AddMemberChange(state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: id}}); err != nil {
 				g.r.w.failf("propose: %v", err)
 			}
 			return

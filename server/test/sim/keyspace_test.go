@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -102,7 +102,7 @@ func (k *keyspace) skipToRev(rev int64) {
 }
 
 // checkRejection checks that a command was rejected if and only if its keyspace was unusable, frozen or full.
-func (w *world) checkRejection(o *op, reply replica.ProposalReply) (refused bool) {
+func (w *world) checkRejection(o *op, reply raftgroup.ProposalReply) (refused bool) {
 	err := reply.CommandResult.Err
 	missing, noSpace, moving := errors.Is(err, state.ErrKeyspaceNotFound), errors.Is(err, state.ErrNoSpace), errors.Is(err, state.ErrKeyspaceMoving)
 	if usable, sure := o.placement.inGroup.usable(reply.Index); sure && missing == usable {

@@ -155,7 +155,7 @@ func (g *groupDriver) injectLeaseClockBugs(ticked bool) {
 	if w.bug != bugLeaseNotExtended && w.bug != bugFollowerExpires {
 		return
 	}
-	s, leases := g.replica.Status(), g.machine().Leases()
+	s, leases := g.raftGroup.Status(), g.machine().Leases()
 	switch {
 	case w.bug == bugLeaseNotExtended:
 		if s.IsLeader() && g.leaderTerm != s.Term {
@@ -169,7 +169,7 @@ func (g *groupDriver) injectLeaseClockBugs(ticked bool) {
 	case g.strayLeases != nil && ticked:
 		if ids, _ := leases.PollExpired(now, 100); len(ids) > 0 {
 			g.recordExpiry(w.oracle.defaultKeyspace.placement, s.Term, ids)
-			if _, err := g.replica.Proposals.Add(state.NewLeaseExpireCommand(s.Term, ids)); err != nil {
+			if _, err := g.raftGroup.Proposals.Add(state.NewLeaseExpireCommand(s.Term, ids)); err != nil {
 				w.failf("propose: %v", err)
 			}
 		}

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -12,7 +12,7 @@ type pendingChange struct {
 	what   state.MemberChange
 	began  int64
 	read   <-chan error
-	waiter *replica.ProposalWaiter
+	waiter *raftgroup.ProposalWaiter
 	// leaving is set if waiter belongs to the command that marks the member for removal.
 	leaving bool
 }
@@ -30,7 +30,7 @@ func (w *world) changeMembers() {
 
 // requestChange submits a membership change to the leader.
 func (w *world) requestChange(r *process, what state.MemberChange) {
-	read, err := r.first.replica.Reads.Add()
+	read, err := r.first.raftGroup.Reads.Add()
 	if err != nil {
 		w.failf("read: %v", err)
 	}
@@ -169,7 +169,7 @@ func (r *process) advanceChange() {
 	case r.w.now-c.began > requestTimeout:
 		r.pendingChange = nil
 		if c.waiter != nil {
-			r.first.replica.Proposals.Abandon(c.waiter)
+			r.first.raftGroup.Proposals.Abandon(c.waiter)
 		}
 	case c.leaving && r.first.machine().IsMemberRemoved(c.what.Member.ID):
 		r.pendingChange = nil
@@ -203,7 +203,7 @@ func (w *world) caughtUpInOtherGroups(id uint64) bool {
 		if g == nil {
 			return false
 		}
-		if s := g.replica.Status(); s.MatchIndexByMember[id]*100 < s.MatchIndexByMember[s.ID]*90 {
+		if s := g.raftGroup.Status(); s.MatchIndexByMember[id]*100 < s.MatchIndexByMember[s.ID]*90 {
 			return false
 		}
 	}
@@ -212,7 +212,7 @@ func (w *world) caughtUpInOtherGroups(id uint64) bool {
 
 func (r *process) proposeChange(c *pendingChange) {
 	w, id := r.w, c.what.Member.ID
-	s := r.first.replica.Status()
+	s := r.first.raftGroup.Status()
 	match := s.MatchIndexByMember[id]
 	late := c.what.Kind == state.PromoteLearner && match*100 < s.MatchIndexByMember[s.ID]*90
 	late = late || c.what.Kind == state.PromoteLearner && !w.caughtUpInOtherGroups(id)
@@ -223,9 +223,9 @@ func (r *process) proposeChange(c *pendingChange) {
 	var err error
 	if c.what.Kind == state.RemoveMember && len(r.groups) > 1 && w.bug != bugRemovalOrder {
 		c.leaving = true // The groups then remove the member; see package driver.
-		c.waiter, err = r.first.replica.Proposals.Add(state.NewMemberLeaveCommand(id))
+		c.waiter, err = r.first.raftGroup.Proposals.Add(state.NewMemberLeaveCommand(id))
 	} else {
-		c.waiter, err = r.first.replica.Proposals.AddMemberChange(c.what)
+		c.waiter, err = r.first.raftGroup.Proposals.AddMemberChange(c.what)
 	}
 	if err != nil {
 		w.failf("propose: %v", err)

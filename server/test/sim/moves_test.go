@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 )
@@ -63,7 +63,7 @@ func (o *op) keyspaceLeft() bool {
 // retryProposal retries a rejected command at the keyspace's current placement.
 func (r *process) retryProposal(o *op) {
 	o.retrying = true
-	var reply replica.ProposalReply
+	var reply raftgroup.ProposalReply
 	r.requestInLane(clientLane, "go on with "+o.String(), func(ctx context.Context) (err error) {
 		reply.CommandResult, reply.Term, err = o.handle.Propose(ctx, o.proposed)
 		return err

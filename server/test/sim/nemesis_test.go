@@ -53,7 +53,7 @@ var faults = []fault{
 	{"connections end", 2, func(w *world, r *process) { w.closeConnections(r.m) }},
 	{"mend", 4, func(w *world, r *process) { w.healPartitions() }},
 	{"pause", 3, func(w *world, r *process) { r.m.pausedUntil = w.now + w.jitter(1500*millisecond) }},
-	{"lost connection", 2, func(w *world, r *process) { r.connectionClosed(r.first.replica.Status().LeaderID) }},
+	{"lost connection", 2, func(w *world, r *process) { r.connectionClosed(r.first.raftGroup.Status().LeaderID) }},
 	{"transfer", 3, transferLeadership},
 	{"members", 6, func(w *world, r *process) { w.changeMembers() }},
 	{"compact", 3, compact},

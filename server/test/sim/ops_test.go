@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -72,7 +72,7 @@ type op struct {
 	placement *placement
 	retrying  bool
 	proposed  state.Command
-	waiter    *replica.ProposalWaiter
+	waiter    *raftgroup.ProposalWaiter
 	read      <-chan error
 	// minRev is the highest revision that any client had seen under the keyspace's name when the operation
 	// was submitted, and minIndex is the highest index of an acknowledged write.

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
@@ -117,7 +117,7 @@ func (t *groupOracle) recordLeader(w *world, term, id uint64) {
 }
 
 // beforeApply checks that all members apply the same entries.
-func (t *groupOracle) beforeApply(g *groupDriver, a *replica.ApplyBatch) {
+func (t *groupOracle) beforeApply(g *groupDriver, a *raftgroup.ApplyBatch) {
 	w := g.r.w
 	for _, e := range a.Entries {
 		h := fnv.New64a()
@@ -156,7 +156,7 @@ func (t *groupOracle) checkUniqueProposal(g *groupDriver, e *raftpb.Entry) {
 }
 
 // afterApply checks the invariants that must hold after each apply.
-func (t *groupOracle) afterApply(g *groupDriver, terms []uint64, done replica.ApplyResult) {
+func (t *groupOracle) afterApply(g *groupDriver, terms []uint64, done raftgroup.ApplyResult) {
 	m, w := g.machine(), g.r.w
 	g.durable.appliedIndex = max(g.durable.appliedIndex, done.AppliedIndex)
 	if done.AppliedIndex > t.index {

@@ -82,7 +82,7 @@ func (r *process) runChecked(do func()) {
 		if _, ok := p.(failure); ok {
 			panic(p)
 		}
-		if err := r.replicaErr(); r.m.process == r && err != nil {
+		if err := r.raftErr(); r.m.process == r && err != nil {
 			r.fail(err) // The driver does the same.
 			return
 		}
@@ -96,7 +96,7 @@ func (r *process) runChecked(do func()) {
 	if r.m.process != r {
 		return
 	}
-	if err := r.replicaErr(); err != nil {
+	if err := r.raftErr(); err != nil {
 		r.fail(err)
 		return
 	}
@@ -114,10 +114,10 @@ func (r *process) wakeLoops() {
 	}
 }
 
-// replicaErr returns the error that the driver checks after each step.
-func (r *process) replicaErr() error {
+// raftErr returns the error that the driver checks after each step.
+func (r *process) raftErr() error {
 	for _, g := range r.groups {
-		if err := g.replica.Err(); err != nil {
+		if err := g.raftGroup.Err(); err != nil {
 			return err
 		}
 	}

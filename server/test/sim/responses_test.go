@@ -7,7 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -67,9 +67,9 @@ func (r *process) read(o *op) {
 	r.w.finishOp(o)
 }
 
-func (r *process) completeWrite(o *op, reply replica.ProposalReply) {
+func (r *process) completeWrite(o *op, reply raftgroup.ProposalReply) {
 	w := r.w
-	if errors.Is(reply.Err, replica.ErrConnectionLost) {
+	if errors.Is(reply.Err, raftgroup.ErrConnectionLost) {
 		w.finishOp(o) // The outcome is unknown.
 		return
 	}
@@ -97,7 +97,7 @@ func (r *process) rejectNotFound(o *op) {
 }
 
 // completeAppliedWrite completes a write that was applied. reply.Term is the term that clients see.
-func (r *process) completeAppliedWrite(o *op, reply replica.ProposalReply) {
+func (r *process) completeAppliedWrite(o *op, reply raftgroup.ProposalReply) {
 	w := r.w
 	if errors.Is(reply.CommandResult.Err, state.ErrKeyspaceNotFound) {
 		r.rejectNotFound(o)

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 )
 
 // transfer is a snapshot transfer in progress.
@@ -101,7 +101,7 @@ func (g *groupDriver) receive(t *transfer) {
 	r.spawn(func() {
 		err := g.driver.ReceiveSnapshot(context.Background(), t.message, bytes.NewReader(t.stream))
 		switch {
-		case err == nil, errors.Is(err, replica.ErrSnapshotCorrupt) && t.truncated:
+		case err == nil, errors.Is(err, raftgroup.ErrSnapshotCorrupt) && t.truncated:
 		case r.fs.deadErr != nil, r.fs.fault != nil, r.m.hasBitFlip:
 			r.fail(fmt.Errorf("receive a snapshot: %w", err))
 			return

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/raft/driver"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
@@ -115,7 +115,7 @@ func (r *process) newGroupDriver(id state.GroupID) *groupDriver {
 // openState opens the engine and the state of the group.
 func (g *groupDriver) openState(o state.Options) (err error) {
 	r := g.r
-	if g.engines, o.Engine, err = replica.OpenEngines(r.fs, groupDir(g.id), checkedOpener{memory.Opener{FS: r.fs}, g}); err != nil {
+	if g.engines, o.Engine, err = raftgroup.OpenEngines(r.fs, groupDir(g.id), checkedOpener{memory.Opener{FS: r.fs}, g}); err != nil {
 		return err
 	}
 	g.forgeIndexCheckpoint(o.Engine)
@@ -236,7 +236,7 @@ func (g *groupDriver) recover() error {
 	g.checkRecovered()
 	applied, _ := g.opened.AppliedIndexAndTerm() // Everything in a newly opened engine is durable.
 	g.durable.flushedIndex = max(g.durable.flushedIndex, applied)
-	if err := replica.ReconcileLogWithState(g.r.log, g.opened); err != nil {
+	if err := raftgroup.ReconcileLogWithState(g.r.log, g.opened); err != nil {
 		return err
 	}
 	// Recover may have reset the log to an installed snapshot, which is then durable.
@@ -276,7 +276,7 @@ func (g *groupDriver) start() error {
 		contacts = r.m.contacts
 	}
 	g.driver, err = h.StartManually(simTransport{g}, contacts)
-	g.replica = g.driver.Replica()
+	g.raftGroup = g.driver.RaftGroup()
 	r.groups = append(r.groups, g)
 	return err
 }

@@ -34,16 +34,16 @@ func checkStepsDown(w *world, what string, hang func(l *process, until int64)) {
 	if l == nil {
 		w.failf("a healthy cluster has no leader")
 	}
-	began, limit, term := w.now, w.electionTimeout(), l.first.replica.Status().Term
+	began, limit, term := w.now, w.electionTimeout(), l.first.raftGroup.Status().Term
 	until := began + w.between(15, 40)*limit
 	hang(l, until)
 	w.tracef("the %s of %d hangs until %s", what, l.m.id, duration(until))
 	replaced := func() bool {
 		now := w.leaderOtherThan(l.m)
-		return now != nil && now.first.replica.Status().Term > term
+		return now != nil && now.first.raftGroup.Status().Term > term
 	}
 	w.runUntil(began+2*limit+3*w.p.tick, replaced)
-	if s := l.first.replica.Status(); !replaced() && s.IsLeader() && s.Term == term {
+	if s := l.first.raftGroup.Status(); !replaced() && s.IsLeader() && s.Term == term {
 		w.failf("member %d leads on, although its %s hangs for %s", l.m.id, what, duration(w.now-began))
 	}
 	if !w.runUntil(began+8*limit, replaced) {
@@ -84,14 +84,14 @@ func closedConnections(w *world) {
 		if l == nil {
 			w.failf("a healthy cluster has no leader")
 		}
-		term, of := l.first.replica.Status().Term, l.m
+		term, of := l.first.raftGroup.Status().Term, l.m
 		if w.chance(0.3) {
 			of = w.voters()[w.rng.IntN(len(w.voters()))]
 		}
 		w.tracef("all connections of %d end", of.id)
 		w.closeConnections(of)
 		w.runUntil(w.now+3*w.electionTimeout(), nil)
-		if s := l.first.replica.Status(); !s.IsLeader() || s.Term != term {
+		if s := l.first.raftGroup.Status(); !s.IsLeader() || s.Term != term {
 			w.failf("member %d is healthy, and has lost its leadership since the connections of member %d have ended", l.m.id, of.id)
 		}
 	}
@@ -247,7 +247,7 @@ func (g *groupDriver) forgeHeartbeats() {
 		return
 	}
 	if g.isLeader() {
-		g.leaderTerm = g.replica.Status().Term
+		g.leaderTerm = g.raftGroup.Status().Term
 	}
 	if w.now >= m.hangsUntil || g.leaderTerm == 0 {
 		return

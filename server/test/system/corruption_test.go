@@ -18,7 +18,7 @@ import (
 
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
 	"metastore.io/metastore/server/store/engine/rocksdb"
@@ -34,7 +34,7 @@ func corruptValue(t *testing.T, m *member.Member, key string) {
 	if m.Engine == config.EngineRocksDB {
 		opener = rocksdb.Opener{Logger: slog.New(slog.DiscardHandler)}
 	}
-	_, e, err := replica.OpenEngines(disk.OS(), filepath.Join(m.Dir, "engine"), opener)
+	_, e, err := raftgroup.OpenEngines(disk.OS(), filepath.Join(m.Dir, "engine"), opener)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/node/metrics"
 	"metastore.io/metastore/server/node/sizing"
 	"metastore.io/metastore/server/node/storage"
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
 	"metastore.io/metastore/server/store/engine/rocksdb"
@@ -206,7 +206,7 @@ func (k *dataDirChecker) checkEngineWithoutWAL() error {
 		return nil
 	}
 	dir := k.storage.DataDir
-	_, e, err := replica.OpenEngines(dir.FS(), dir.EnginePath(state.FirstGroup), k.readOnlyEngineOpener(state.FirstGroup, nil))
+	_, e, err := raftgroup.OpenEngines(dir.FS(), dir.EnginePath(state.FirstGroup), k.readOnlyEngineOpener(state.FirstGroup, nil))
 	if e != nil {
 		err = errors.Join(err, e.Close())
 	}
@@ -215,7 +215,7 @@ func (k *dataDirChecker) checkEngineWithoutWAL() error {
 
 // openStateMachine rebuilds the state machine and its key index from the engine's rows. It also verifies that
 // the index checkpoint, which a normal start would load instead, matches the rebuilt index.
-func (k *dataDirChecker) openStateMachine(engines *replica.Engines, o state.Options) (*state.Machine, error) {
+func (k *dataDirChecker) openStateMachine(engines *raftgroup.Engines, o state.Options) (*state.Machine, error) {
 	m, err := state.Open(o)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the state machine: %w", err), o.Engine.Close())
@@ -261,8 +261,8 @@ type Log struct {
 // replayCommittedEntries applies the entries that startup would apply without contacting other members: those
 // known to be committed, or the whole log if the member is the only voter.
 func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err error) {
-	log := replica.GroupLog(k.storage.WAL, m.Group())
-	if err := replica.CheckLog(log); err != nil {
+	log := raftgroup.GroupLog(k.storage.WAL, m.Group())
+	if err := raftgroup.CheckLog(log); err != nil {
 		return r, err
 	}
 	r.FirstIndex, r.LastIndex, r.CommitIndex = log.FirstIndex(), log.LastIndex(), log.HardState().GetCommit()
@@ -274,7 +274,7 @@ func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err er
 	if len(m.ConfState().Voters) == 1 {
 		last = r.LastIndex
 	}
-	err = replica.ReplayLog(log, m, last)
+	err = raftgroup.ReplayLog(log, m, last)
 	r.AppliedIndex, r.AppliedTerm = m.AppliedIndexAndTerm()
 	return r, err
 }

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -42,7 +42,7 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 		// A single-member cluster may always add a second member, although the new member has not started
 		// yet.
 		if started < quorumSize(n+1) && (started != 1 || n != 1) {
-			return replica.ErrNotEnoughStartedMembers
+			return raftgroup.ErrNotEnoughStartedMembers
 		}
 		return checkQuorumForAddition(n, healthy)
 	case state.AddLearner:
@@ -50,7 +50,7 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 	case state.PromoteLearner:
 		// Count the learner that is being promoted as started (+1), since it has caught up with the leader.
 		if started+1 < quorumSize(n+1) {
-			return replica.ErrNotEnoughStartedMembers
+			return raftgroup.ErrNotEnoughStartedMembers
 		}
 	case state.RemoveMember:
 		if leaving != nil {
@@ -63,7 +63,7 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 // checkQuorumForAddition requires that the healthy voters form a quorum even if the new member never starts.
 func checkQuorumForAddition(n, healthy int) error {
 	if n > 1 && healthy < quorumSize(n+1) {
-		return replica.ErrUnhealthyCluster
+		return raftgroup.ErrUnhealthyCluster
 	}
 	return nil
 }
@@ -76,24 +76,24 @@ func checkQuorumForRemoval(leaving Voter, n, started, healthy int) error {
 	}
 	switch {
 	case n > 1 && started < quorumSize(n-1):
-		return replica.ErrNotEnoughStartedMembers
+		return raftgroup.ErrNotEnoughStartedMembers
 	case !leaving.IsConnected:
 		return nil
 	case healthy-1 < quorumSize(n-1):
-		return replica.ErrUnhealthyCluster
+		return raftgroup.ErrUnhealthyCluster
 	}
 	return nil
 }
 
 // CheckLearnerReady returns an error if a learner lags too far behind the leader to be promoted. A learner
 // that was just added and is not in the leader's status yet is not ready either.
-func CheckLearnerReady(s replica.Status, learner uint64) error {
+func CheckLearnerReady(s raftgroup.Status, learner uint64) error {
 	if !s.IsLeader() {
 		return ErrLeadershipLost
 	}
 	match, known := s.MatchIndexByMember[learner]
 	if !known || match*100 < s.MatchIndexByMember[s.ID]*minLearnerProgressPercent {
-		return replica.ErrLearnerNotReady
+		return raftgroup.ErrLearnerNotReady
 	}
 	return nil
 }

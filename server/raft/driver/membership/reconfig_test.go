@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -18,28 +18,28 @@ func TestReconfigRules(t *testing.T) {
 	}{
 		{state.AddVoter, "h", nil},
 		{state.AddVoter, "hh", nil},
-		{state.AddVoter, "hu", replica.ErrNotEnoughStartedMembers},
-		{state.AddVoter, "hd", replica.ErrUnhealthyCluster},
-		{state.AddVoter, "hhc", replica.ErrUnhealthyCluster},
+		{state.AddVoter, "hu", raftgroup.ErrNotEnoughStartedMembers},
+		{state.AddVoter, "hd", raftgroup.ErrUnhealthyCluster},
+		{state.AddVoter, "hhc", raftgroup.ErrUnhealthyCluster},
 		{state.AddVoter, "hhh", nil},
 		{state.AddVoter, "hhhd", nil},
-		{state.AddVoter, "hhuu", replica.ErrNotEnoughStartedMembers},
+		{state.AddVoter, "hhuu", raftgroup.ErrNotEnoughStartedMembers},
 		{state.AddLearner, "h", nil},
-		{state.AddLearner, "hhd", replica.ErrUnhealthyCluster},
+		{state.AddLearner, "hhd", raftgroup.ErrUnhealthyCluster},
 		{state.AddLearner, "hhhd", nil},
-		{state.AddLearner, "hhhdd", replica.ErrUnhealthyCluster},
+		{state.AddLearner, "hhhdd", raftgroup.ErrUnhealthyCluster},
 		{state.AddLearner, "hhhhd", nil},
 		{state.PromoteLearner, "h", nil},
 		{state.PromoteLearner, "hu", nil},
-		{state.PromoteLearner, "huu", replica.ErrNotEnoughStartedMembers},
+		{state.PromoteLearner, "huu", raftgroup.ErrNotEnoughStartedMembers},
 		{state.RemoveMember, "hhh", nil},
-		{state.RemoveMember, "chh", replica.ErrUnhealthyCluster},
-		{state.RemoveMember, "ccc", replica.ErrUnhealthyCluster},
+		{state.RemoveMember, "chh", raftgroup.ErrUnhealthyCluster},
+		{state.RemoveMember, "ccc", raftgroup.ErrUnhealthyCluster},
 		{state.RemoveMember, "dhh", nil},
-		{state.RemoveMember, "hhd", replica.ErrUnhealthyCluster},
+		{state.RemoveMember, "hhd", raftgroup.ErrUnhealthyCluster},
 		{state.RemoveMember, "uh", nil},
-		{state.RemoveMember, "hu", replica.ErrNotEnoughStartedMembers},
-		{state.RemoveMember, "uuh", replica.ErrNotEnoughStartedMembers},
+		{state.RemoveMember, "hu", raftgroup.ErrNotEnoughStartedMembers},
+		{state.RemoveMember, "uuh", raftgroup.ErrNotEnoughStartedMembers},
 		{state.RemoveMember, "hh", nil},
 	} {
 		var voters []Voter
@@ -69,12 +69,12 @@ func TestLearnerReady(t *testing.T) {
 	}{
 		{"as far as the leader", self, map[uint64]uint64{self: 100, learner: 100}, nil},
 		{"close behind", self, map[uint64]uint64{self: 100, learner: 90}, nil},
-		{"lags", self, map[uint64]uint64{self: 100, learner: 89}, replica.ErrLearnerNotReady},
-		{"never started", self, map[uint64]uint64{self: 5, learner: 0}, replica.ErrLearnerNotReady},
-		{"added a moment ago", self, map[uint64]uint64{self: 100}, replica.ErrLearnerNotReady},
+		{"lags", self, map[uint64]uint64{self: 100, learner: 89}, raftgroup.ErrLearnerNotReady},
+		{"never started", self, map[uint64]uint64{self: 5, learner: 0}, raftgroup.ErrLearnerNotReady},
+		{"added a moment ago", self, map[uint64]uint64{self: 100}, raftgroup.ErrLearnerNotReady},
 		{"another member leads now", 3, nil, ErrLeadershipLost},
 	} {
-		s := replica.Status{ID: self, LeaderID: tc.leader, MatchIndexByMember: tc.progress}
+		s := raftgroup.Status{ID: self, LeaderID: tc.leader, MatchIndexByMember: tc.progress}
 		if err := CheckLearnerReady(s, learner); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v, want %v", tc.name, err, tc.want)
 		}

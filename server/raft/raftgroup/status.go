@@ -1,0 +1,51 @@
+package raftgroup
+
+import (
+	"time"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// Status is this member's view of itself and its group. Reading it never blocks on Raft.
+type Status struct {
+	ClusterID, ID uint64
+	// LeaderID is 0 while no leader is known.
+	LeaderID, Term uint64
+	// Invariant: AppliedIndex <= CommitIndex.
+	CommitIndex, AppliedIndex uint64
+	// IsLearner is set if this member is not a voter. It is also set while a new member is waiting for its
+	// first snapshot, since it does not know its role yet.
+	IsLearner bool
+	// PendingProposalCount is the number of this member's pending proposals.
+	PendingProposalCount int
+	// LeaderChangeCount counts the leader changes that this member has seen since it started.
+	LeaderChangeCount uint64
+	// MatchIndexByMember maps each member to its match index, the highest index known to be in its log. It is set only
+	// on the leader, and must not be modified.
+	MatchIndexByMember map[uint64]uint64
+}
+
+// IsLeader reports whether this member is the leader of its group.
+func (s Status) IsLeader() bool { return s.LeaderID != 0 && s.LeaderID == s.ID }
+
+// GroupStatus is the status of one of a member's groups.
+type GroupStatus struct {
+	GroupID state.GroupID
+	Status
+	// IsLeaderless is set if the group has had no leader for longer than an election normally takes.
+	IsLeaderless bool
+	// KeyspaceCount is the number of keyspaces in the group, excluding the default one.
+	KeyspaceCount int
+	SizeBytes     int64
+	// LastLogIndex and LastLogTerm identify the last entry in this member's log, whether or not it is
+	// committed.
+	LastLogIndex, LastLogTerm uint64
+}
+
+// SoftDeletedKeyspace describes a deleted keyspace that can still be undeleted.
+type SoftDeletedKeyspace struct {
+	state.KeyspaceInfo
+	SizeBytes int64
+	// PurgeAt is when the keyspace will be purged. It is purged earlier if the members run low on space.
+	PurgeAt time.Time
+}
