@@ -10,6 +10,7 @@ import (
 	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc"
+	"metastore.io/metastore/server/store/copyspace"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
 )
@@ -57,7 +58,7 @@ const spaceReclaimDelay = time.Minute
 // purged before its retention period ends. A negative quota means no quota. isVolumeFull means that the
 // volume has almost no free space, and sinceLastPurge is the time since a keyspace was last purged.
 func shouldPurgeDeletedKeyspaceEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull bool, sinceLastPurge time.Duration) bool {
-	threshold := quotaBytes / 10 * (driver.EarlyPurgeQuotaPercent / 10)
+	threshold := quotaBytes / 10 * (copyspace.EarlyPurgeQuotaPercent / 10)
 	if quotaBytes >= 0 && size.UsedBytes >= threshold {
 		return true
 	}

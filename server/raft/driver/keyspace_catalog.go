@@ -209,7 +209,7 @@ func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *sta
 	if d == nil {
 		return raftgroup.ErrNoLeader
 	}
-	if err := g.checkSpaceForKeyspaceCopy(k, importWriteQuotaMarginPercent); err != nil {
+	if err := g.checkSpaceForKeyspaceCopy(k); err != nil {
 		return err
 	}
 	c.Caller = caller

@@ -6,52 +6,35 @@ import (
 	"fmt"
 	"slices"
 
+	"metastore.io/metastore/server/store/copyspace"
 	"metastore.io/metastore/server/store/state"
 )
 
-// A keyspace move, import or restore writes a copy of a keyspace. A copy that does not fit is aborted before
-// it raises the NOSPACE alarm for all tenants.
-//
-// A move or an import is also aborted before it fills the quota so far that soft-deleted keyspaces are purged
-// early. A restore may go that far: it is urgent, and the tenant who requests it cannot free space by purging
-// other tenants' keyspaces. Members postpone the early purge until the contents that the restore replaces
-// have been removed; see Groups.IsCopyingKeyspace.
-//
-// The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces compress
-// differently. Instead, the member that writes the copy checks its own database size before each chunk. All
-// members also check periodically, since their quotas and volumes can differ.
-
-const (
-	// EarlyPurgeQuotaPercent is the quota usage, in percent, at which a member purges soft-deleted keyspaces early.
-	EarlyPurgeQuotaPercent = 90
-	// A keyspace move, import or restore is aborted when the database size comes within these margins of its
-	// limit. The margins are percentages of the quota. The member that writes the copy uses the larger one,
-	// so that it normally notices first and can return the error to its client. The periodic check on all
-	// members uses the smaller one.
-	importWriteQuotaMarginPercent, periodicCheckQuotaMarginPercent = 5, 3
-	// maxFreeSpaceMarginBytes is the most free disk space that a keyspace move, import or restore is
-	// required to leave unused. That margin is otherwise a percentage of the quota, which could be too much
-	// for a volume that is smaller than the quota.
-	maxFreeSpaceMarginBytes = 64 << 20
-)
-
 // checkSpaceForKeyspaceCopy returns state.ErrNoSpaceForKeyspaceCopy if this member has too little quota or
-// disk space left to continue the move, import or restore that is filling keyspace k.
-func (g *Groups) checkSpaceForKeyspaceCopy(k *state.Keyspace, marginPercent int64) error {
-	cfg, m := &g.FirstDriver().cfg, g.Machine()
-	marginBytes := int64(0)
-	if cfg.QuotaBytes != nil && cfg.QuotaBytes() >= 0 {
-		quota, used := cfg.QuotaBytes(), m.Size().QuotaUsageBytes()
-		marginBytes = quota / 100 * marginPercent
-		nearPurge := used >= quota/100*EarlyPurgeQuotaPercent-marginBytes && len(m.SoftDeletedKeyspaces()) > 0
-		if used >= quota-marginBytes || nearPurge && !m.IsRestoreTarget(k) {
-			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoSpaceForKeyspaceCopy, used, quota)
-		}
+// disk space left to write the next chunk of the move, import or restore that is filling keyspace k.
+func (g *Groups) checkSpaceForKeyspaceCopy(k *state.Keyspace) error {
+	return g.checkCopyAgainst(g.copySpace(), k)
+}
+
+func (g *Groups) checkCopyAgainst(space copyspace.Member, k *state.Keyspace) error {
+	m, op := g.Machine(), copyspace.Import
+	if m.IsRestoreTarget(k) {
+		op = copyspace.Restore
 	}
-	if cfg.CheckFreeSpace != nil && cfg.CheckFreeSpace(min(marginBytes, maxFreeSpaceMarginBytes)) != nil {
-		return fmt.Errorf("%w (the volume is almost full)", state.ErrNoSpaceForKeyspaceCopy)
+	return space.Check(op, m.Size().QuotaUsageBytes())
+}
+
+func (g *Groups) copySpace() copyspace.Member {
+	cfg := &g.FirstDriver().cfg
+	space := copyspace.Member{
+		QuotaBytes:     -1,
+		HasSoftDeleted: func() bool { return len(g.Machine().SoftDeletedKeyspaces()) > 0 },
+		CheckFreeSpace: cfg.CheckFreeSpace,
 	}
-	return nil
+	if cfg.QuotaBytes != nil {
+		space.QuotaBytes = cfg.QuotaBytes()
+	}
+	return space
 }
 
 // AbortKeyspaceCopiesIfFull aborts the keyspace moves, imports and restores that this member has too little
@@ -61,11 +44,13 @@ func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 	if g.Machine().FeatureLevel() < state.FeatureLevelRaftGroups {
 		return nil
 	}
+	space := g.copySpace()
+	space.Periodic = true
 	for _, k := range g.Machine().Keyspaces() {
 		if !isKeyspaceCopyInProgress(k) {
 			continue
 		}
-		full := g.checkSpaceForKeyspaceCopy(k, periodicCheckQuotaMarginPercent)
+		full := g.checkCopyAgainst(space, k)
 		if full == nil {
 			continue
 		}

@@ -345,7 +345,7 @@ func (r *copyConvergenceTracker) finishRound(bytes int) (more bool, err error) {
 // then pauses to throttle the copy.
 func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChunk) error {
 	return func(f state.ImportChunk) error {
-		if err := m.groups.checkSpaceForKeyspaceCopy(m.target, importWriteQuotaMarginPercent); err != nil {
+		if err := m.groups.checkSpaceForKeyspaceCopy(m.target); err != nil {
 			return err
 		}
 		if err := m.proposeToTargetGroup(ctx, state.NewImportRowsCommand(m.target.ID(), f)); err != nil {
