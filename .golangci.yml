@@ -12,6 +12,7 @@ linters:
     - copyloopvar
     - durationcheck
     - errorlint
+    - exhaustive
     - makezero
     - nolintlint
     - unconvert
@@ -24,6 +25,11 @@ linters:
       checks: [all, -QF*, -ST1000, -ST1001, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -SA4016]
     errorlint:
       errorf: false # errors that callers must not unwrap are formatted with %s on purpose
+    exhaustive:
+      default-signifies-exhaustive: false
+      # Check state.Stage and state.Availability. The linter has no allowlist and RE2 has no negation, so this
+      # matches every type whose name starts with neither "Stag" nor "Av".
+      ignore-enum-types: '\.([^AS]|A[^v]|S[^t]|St[^a]|Sta[^g])\w*$'
     misspell:
       ignore-rules: [nmae] # a deliberate typo in a test
     errcheck:

@@ -103,7 +103,7 @@ func (e *EtcdClient) FetchLoad(ctx context.Context, endpoints map[ID]string) (Cl
 			out.Groups = append(out.Groups, RaftGroup{ID: g.GetId(), LeaderID: ID(g.GetLeader())})
 		}
 		for _, k := range keyspaces.GetKeyspaces() {
-			if !k.GetImporting() {
+			if !k.GetImporting() && !k.GetReloading() {
 				out.Keyspaces = append(out.Keyspaces, KeyspacePlacement{Name: k.GetName(), ID: k.GetId(), GroupID: k.GetGroup(), Revision: k.GetRevision(), SizeBytes: k.GetSizeBytes()})
 			}
 		}

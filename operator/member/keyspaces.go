@@ -49,7 +49,8 @@ type KeyspaceAdmin interface {
 // Keyspace is the state of one keyspace, as the members report it.
 type Keyspace struct {
 	Settings KeyspaceSettings
-	// IsImporting is true while the keyspace's initial contents are being imported. It is unusable until then.
+	// IsImporting is true while the keyspace's initial contents are being imported, or while it is a replica that
+	// is loading a snapshot. It is unusable until then.
 	IsImporting bool
 	// Revision is the current revision, which is 1 if nothing was ever written.
 	Revision int64
@@ -118,7 +119,8 @@ func (e *EtcdClient) GetKeyspace(ctx context.Context, endpoints []string, name s
 				QuotaBytes: s.GetQuotaBytes(), RequestsPerSecond: s.GetRequestsPerSecond(), MaxWatchers: s.GetWatchers(),
 				HistoryRetentionSeconds: s.GetHistorySeconds(), ClientCA: s.GetClientCa(),
 			},
-			IsImporting: k.GetImporting(), Revision: k.GetRevision(), AuthRevision: k.GetUsersRevision(), KeyCount: k.GetKeys(), SizeBytes: k.GetSizeBytes(), QuotaBytes: k.GetQuotaBytes(),
+			IsImporting: k.GetImporting() || k.GetReloading(),
+			Revision:    k.GetRevision(), AuthRevision: k.GetUsersRevision(), KeyCount: k.GetKeys(), SizeBytes: k.GetSizeBytes(), QuotaBytes: k.GetQuotaBytes(),
 		}
 		for _, alarm := range k.GetAlarms() {
 			out.HasNoSpaceAlarm, out.HasCorruptAlarm = out.HasNoSpaceAlarm || alarm == AlarmNoSpace, out.HasCorruptAlarm || alarm == AlarmCorrupt

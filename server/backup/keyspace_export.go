@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
@@ -87,6 +88,13 @@ func (e *keyspaceExporter) listKeyspaces(ctx context.Context) ([]*metastorepb.Ke
 	r, err := e.client.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: !e.memberHasLeader, OmitClientCa: true})
 	if err != nil && !isKeyspaceAPIUnavailable(err) {
 		return nil, err
+	}
+	for _, k := range r.GetKeyspaces() {
+		// Unlike an import, a reloading replica may have had clients and data. A backup without it would pass for
+		// complete, and could displace the last one that has it.
+		if k.Reloading {
+			return nil, fmt.Errorf("keyspace %s is a replica that is loading a snapshot; retry later", k.Name)
+		}
 	}
 	return slices.DeleteFunc(r.GetKeyspaces(), func(k *metastorepb.Keyspace) bool {
 		if k.Importing {

@@ -1,10 +1,14 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+
+	"google.golang.org/grpc"
 
 	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -19,6 +23,26 @@ func checkDataDir(t *testing.T, dir string) *check.Report {
 		t.Fatal(err)
 	}
 	return r
+}
+
+// fixedKeyspaceList is a member that lists the given keyspaces.
+type fixedKeyspaceList struct {
+	metastorepb.KeyspacesClient
+	keyspaces []*metastorepb.Keyspace
+}
+
+func (l fixedKeyspaceList) List(
+	context.Context, *metastorepb.KeyspaceListRequest, ...grpc.CallOption,
+) (*metastorepb.KeyspaceListResponse, error) {
+	return &metastorepb.KeyspaceListResponse{Keyspaces: l.keyspaces}, nil
+}
+
+func TestBackupFailsWhileAReplicaReloads(t *testing.T) {
+	all := []*metastorepb.Keyspace{{Name: "a"}, {Name: "b", Reloading: true}}
+	e := &keyspaceExporter{client: fixedKeyspaceList{keyspaces: all}}
+	if _, err := e.listKeyspaces(t.Context()); err == nil || !strings.Contains(err.Error(), "keyspace b is a replica") {
+		t.Errorf("got %v; want an error that names the replica", err)
+	}
 }
 
 // Only a backup with several keyspaces uses format 2. A restore reproduces all keyspaces exactly.

@@ -39,8 +39,13 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 		seen := map[state.KeyspaceID]*revisionHistory{}
 		now, wait := time.Now(), maxCompactionCheckInterval
 		for _, k := range n.readyKeyspaces() {
+			switch k.Keyspace().Availability() {
+			case state.Absent, state.Reloading, state.Forwarding, state.Fenced:
+				continue // a replica follows the compactions of its source, and a fenced keyspace rejects them
+			case state.Paused, state.Writable:
+			}
 			c := n.compactionPolicy(k, memberPolicy)
-			if c.IsDisabled() || !k.Keyspace().Replication().IsWritable() { // a replica follows the compactions of its source
+			if c.IsDisabled() {
 				continue
 			}
 			id := k.Keyspace().ID()

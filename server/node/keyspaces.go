@@ -40,7 +40,14 @@ func (n *Node) readyKeyspaces() []keyspaceView {
 			all = append(all, n.raftGroups.KeyspaceHandle(k))
 		}
 	}
-	return slices.DeleteFunc(all, func(k keyspaceView) bool { return k.Keyspace().KV().IsRetired() })
+	return slices.DeleteFunc(all, func(k keyspaceView) bool {
+		switch k.Keyspace().Availability() {
+		case state.Absent, state.Reloading:
+			return true
+		case state.Forwarding, state.Fenced, state.Paused, state.Writable:
+		}
+		return false
+	})
 }
 
 // keyspaceLogger returns a logger that includes the keyspace's name, unless it is the default keyspace.

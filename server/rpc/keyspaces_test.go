@@ -140,6 +140,33 @@ func TestWriteFingerprintCoversAllKeyspaces(t *testing.T) {
 	}
 }
 
+func TestListReportsAReloadingReplicaAsNotImporting(t *testing.T) {
+	b := newMember(t, watch.Options{})
+	if _, err := b.FinishUpgrade(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	propose := func(in state.KeyspaceID, c state.Command) {
+		t.Helper()
+		c.Keyspace = in
+		if r, _, err := b.Propose(t.Context(), c); err != nil || r.Err != nil {
+			t.Fatal(err, r.Err)
+		}
+	}
+	propose(state.DefaultKeyspace, state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{}, false))
+	id := b.m.KeyspaceByName("a").ID()
+	starting := &state.Replication{Phase: state.PhaseStarting, Source: &state.ReplicaSource{}, Session: 1}
+	propose(id, state.NewSetReplicationCommand(starting, 0))
+	propose(id, state.NewReplicaDiscardCommand(1, 0, 100, -1))
+	s, err := New(b, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := admin.NewKeyspacesServer(s.adminOptions()).List(t.Context(), &metastorepb.KeyspaceListRequest{})
+	if err != nil || len(r.Keyspaces) != 1 || r.Keyspaces[0].Importing || !r.Keyspaces[0].Reloading {
+		t.Errorf("got %v, %v; want one keyspace that is reloading, and not importing", r, err)
+	}
+}
+
 // ownGroup simulates a separate Raft group with one keyspace, in which this member lags. The member applies
 // the missing commands at its next read barrier.
 type ownGroup struct {

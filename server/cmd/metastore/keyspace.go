@@ -365,6 +365,8 @@ func formatAlarms(k *metastorepb.Keyspace) string {
 	switch {
 	case k.Importing:
 		return "being imported"
+	case k.Reloading:
+		return "loading a snapshot"
 	case len(k.Alarms) == 0:
 		return "none"
 	}

@@ -100,7 +100,7 @@ func (g *Groups) keyspaceCountByGroup() map[state.GroupID]int {
 	for _, k := range g.Machine().Keyspaces() {
 		// Skip the temporary duplicates that exist while a keyspace moves between Raft groups: the unfinished
 		// new copy, and the old copy that is not removed yet.
-		if k.Info().ReplacesID == 0 {
+		if !k.Stage().IsDuplicate() {
 			count[max(k.Info().Group, state.FirstGroup)]++
 		}
 	}

@@ -83,7 +83,7 @@ func (s *keyspaceLocation) isStale() bool {
 	// current is nil if the keyspace was deleted, or if this member has installed a snapshot that no longer
 	// contains it.
 	current := s.stateMachine.Load().KeyspaceByID(s.keyspaceID)
-	return current == nil || !current.HasKeyStore() || current.Info().FrozenForTargetID != 0 || current.Info().ReplacesID != 0
+	return current == nil || !current.HasKeyStore() || current.Stage() != state.StageLive
 }
 
 // currentLocation returns the Raft group that stores the keyspace, as far as this member knows. It updates

@@ -30,7 +30,7 @@ func (g *Groups) Keyspaces() []*state.Keyspace {
 	for _, k := range g.Machine().Keyspaces() {
 		// Skip the temporary duplicates that exist while a keyspace moves between Raft groups: the unfinished
 		// new copy, and the old copy that is not removed yet.
-		if k.Info().ReplacesID == 0 {
+		if !k.Stage().IsDuplicate() {
 			all = append(all, g.lookupKeyspaceInOwningGroup(k))
 		}
 	}
@@ -41,7 +41,7 @@ func (g *Groups) Keyspaces() []*state.Keyspace {
 // the Raft group that stores its keys. It returns k itself if that group does not have the keyspace on this
 // member yet.
 func (g *Groups) lookupKeyspaceInOwningGroup(k *state.Keyspace) *state.Keyspace {
-	if k == nil || k.Info().Group == 0 || k.Info().Importing {
+	if k == nil || k.Info().Group == 0 || k.Stage().IsFilling() {
 		return k
 	}
 	if d := g.driverForKeyspace(k); d != nil {
@@ -76,7 +76,7 @@ func (g *Groups) AwaitKeyspace(ctx context.Context, name string) error {
 		return err
 	}
 	k := g.Machine().KeyspaceByName(name)
-	if k == nil || k.Info().Group == 0 || k.Info().Importing {
+	if k == nil || k.Info().Group == 0 || k.Stage().IsFilling() {
 		return nil
 	}
 	_, err := g.ensureKeyspaceInGroup(ctx, k)
@@ -168,7 +168,7 @@ func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (
 		}
 		if d := g.driverForKeyspace(k); d != nil {
 			stored := d.stateMachine.Load().KeyspaceByID(k.ID())
-			if stored != nil && (stored.IsServable() || k.Info().Importing) {
+			if stored != nil && (stored.IsServable() || k.Stage().IsFilling()) {
 				return stored, nil
 			}
 			var err error

@@ -47,7 +47,7 @@ func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 	space := g.copySpace()
 	space.Periodic = true
 	for _, k := range g.Machine().Keyspaces() {
-		if !isKeyspaceCopyInProgress(k) {
+		if !k.Stage().IsProvisional() || k.Stage() == state.StageSuperseded {
 			continue
 		}
 		full := g.checkCopyAgainst(space, k)
@@ -69,13 +69,5 @@ func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 // IsCopyingKeyspace reports whether an extra copy of a keyspace is taking up space. That is the case during a
 // keyspace move, import or restore, and afterwards until the first Raft group has removed the old copy.
 func (g *Groups) IsCopyingKeyspace() bool {
-	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 })
-}
-
-// isKeyspaceCopyInProgress reports whether keyspace k is still being filled by a move, import or restore. It returns
-// false for the old copy that a finished move or restore leaves behind, which is marked by a ReplacesID equal
-// to its own ID.
-func isKeyspaceCopyInProgress(k *state.Keyspace) bool {
-	i := k.Info()
-	return i.Importing || i.ReplacesID != 0 && i.ReplacesID != i.ID
+	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Stage().IsProvisional() })
 }

@@ -60,7 +60,7 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		d := g.driverForKeyspace(k)
 		// Wait for the keyspace and retry if this member has not opened its Raft group yet, or if that group
 		// has not yet applied a recent undelete of the keyspace.
-		if d == nil || !now.IsZero() && !k.Info().Importing && !g.lookupKeyspaceInOwningGroup(k).HasKeyStore() {
+		if d == nil || !now.IsZero() && k.Stage() != state.StageImporting && !g.lookupKeyspaceInOwningGroup(k).HasKeyStore() {
 			if _, err := g.ensureKeyspaceInGroup(ctx, k); err != nil {
 				return false, err
 			}
@@ -143,12 +143,12 @@ func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) stat
 		rev = stored.KV().Rev()
 	}
 	switch {
-	case k.Info().Importing && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
+	case k.Stage() == state.StageImporting && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
 		// The keyspace is still being imported, so abort the import. Unlike a deletion, the abort fails if
 		// the import finishes first. The caller then retries with a normal deletion, which records the last
 		// revision that clients may have seen.
 		return state.NewAbortImportCommand(k.ID())
-	case !now.IsZero() && !k.Info().Importing:
+	case !now.IsZero() && k.Stage() != state.StageImporting:
 		return state.NewSoftDeleteKeyspaceCommand(k.ID(), rev, now)
 	case stored.HasKeyStore() && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
 		return state.NewDeleteKeyspaceAtRevCommand(k.ID(), rev)

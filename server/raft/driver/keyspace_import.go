@@ -93,7 +93,7 @@ func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
 		// Aborting the import deletes the keyspace from the cluster's catalog. The leader of the Raft group
 		// that stores the keyspace then removes its data.
 		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
-		if err == nil && k.Info().ReplacesID != 0 {
+		if err == nil && k.Stage().IsDuplicate() {
 			g.FirstDriver().cfg.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged", "keyspace", k.Info().Name)
 		} else if err == nil {
 			g.FirstDriver().cfg.Logger.Warn("deleted a keyspace whose import did not finish", "keyspace", k.Info().Name)
@@ -111,7 +111,7 @@ func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
 // which the keyspace to be replaced is frozen and rejects writes.
 func (g *Groups) isRestoreInFinalPhase(target *state.Keyspace) bool {
 	source := g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(target.Info().ReplacesID))
-	return target.Info().ReplacesID != 0 && source != nil && source.Info().FrozenForTargetID == target.ID()
+	return target.Stage().IsDuplicate() && source != nil && source.Info().FrozenForTargetID == target.ID()
 }
 
 // unfinishedImports returns the keyspaces that are being imported or restored. It returns nil if this member
@@ -129,7 +129,7 @@ func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 	}
 	for _, k := range m.Keyspaces() {
 		// Select imports and restores, but not the targets of keyspace moves.
-		if i := k.Info(); i.Importing && i.ReplacesID == 0 || m.IsRestoreTarget(k) {
+		if k.Stage() == state.StageImporting || m.IsRestoreTarget(k) {
 			unfinished = append(unfinished, k)
 		}
 	}

@@ -369,11 +369,12 @@ func (g *Groups) transferAuthTokens() (incomplete bool) {
 	for _, d := range g.Drivers() {
 		for _, k := range d.stateMachine.Load().Keyspaces() {
 			i := k.Info()
-			if i.FrozenForTargetID == 0 || i.FrozenForTargetID == i.ID {
+			// A superseded keyspace still names the copy that it was frozen for.
+			if i.FrozenForTargetID == 0 || i.Stage() == state.StageFrozenForDelete {
 				continue
 			}
 			target := catalog.KeyspaceByID(i.FrozenForTargetID)
-			if target == nil || target.Info().ReplacesID != 0 || target.Info().Importing {
+			if target == nil || target.Stage().IsProvisional() {
 				continue // the keyspace's move to another group is not complete yet
 			}
 			if stored := g.lookupKeyspaceInOwningGroup(target); stored.IsServable() {

@@ -90,13 +90,13 @@ func (d *Driver) promoteLeaseRegistries() {
 	}
 	d.leaderState.leaseRegistries = d.leaderState.leaseRegistries[:0:0]
 	for _, k := range append([]*state.Keyspace{m.Keyspace}, m.Keyspaces()...) {
-		if !k.IsServable() {
+		switch k.Availability() {
+		case state.Absent:
 			continue
-		}
-		// Clients cannot renew leases here, so the leases must not expire.
-		if k.Info().FrozenForTargetID != 0 || !k.Replication().IsWritable() {
-			k.Leases().Demote()
+		case state.Reloading, state.Forwarding, state.Fenced, state.Paused:
+			k.Leases().Demote() // clients cannot renew leases here, so the leases must not expire
 			continue
+		case state.Writable:
 		}
 		// Check IsPrimary too, because deleting and then undeleting a keyspace stops the expiry of its
 		// leases.

@@ -89,7 +89,7 @@ func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseR
 	k := d.stateMachine.Load().KeyspaceByID(r.KeyspaceID)
 	// A keyspace that is frozen for a move counts as not found, because its leases may already be counting down
 	// in the target group, where a renewal here would have no effect.
-	if k == nil || !k.IsServable() || k.Info().FrozenForTargetID != 0 {
+	if k == nil || !k.IsServable() || k.Stage() != state.StageLive {
 		return peerCallResponse{}, state.ErrKeyspaceNotFound
 	}
 	if k.Replication().IsFenced() {

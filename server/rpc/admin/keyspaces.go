@@ -264,18 +264,21 @@ func (s *KeyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveR
 func (s *KeyspacesServer) keyspaceToProto(k *state.Keyspace) *metastorepb.Keyspace {
 	i := s.opts.Catalog.CatalogEntry(k)
 	out := &metastorepb.Keyspace{
-		Name: i.Name, Id: uint32(i.ID), Importing: i.Importing, Group: uint32(max(i.Group, state.FirstGroup)),
+		Name: i.Name, Id: uint32(i.ID), Importing: i.Stage().IsFilling(), Group: uint32(max(i.Group, state.FirstGroup)),
 		ClientCaBytes: int64(len(i.Settings.ClientCA)),
 		Settings: &metastorepb.KeyspaceSettings{
 			QuotaBytes: &i.Settings.QuotaBytes, RequestsPerSecond: &i.Settings.RequestsPerSecond, Watchers: &i.Settings.MaxWatchers,
 			ClientCa: i.Settings.ClientCA, HistorySeconds: &i.Settings.HistoryRetentionSeconds,
 		},
 	}
-	if !k.IsServable() {
+	switch k.Availability() {
+	case state.Absent:
 		return out
+	case state.Reloading:
+		out.Reloading = true
+	case state.Forwarding, state.Fenced, state.Paused, state.Writable:
 	}
 	api := s.opts.DefaultServer.TenantServerFor(k)
-	out.Importing = k.KV().IsRetired() // a replica is loading a snapshot
 	out.QuotaBytes = api.QuotaBytes()
 	out.Revision, out.CompactRevision, out.SizeBytes = k.KV().Rev(), k.KV().CompactRev(), k.Size().UsedBytes
 	if all, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true}); err == nil {

@@ -133,6 +133,9 @@ type Keyspace struct {
 	UsersRevision uint64 `protobuf:"varint,14,opt,name=users_revision,json=usersRevision,proto3" json:"users_revision,omitempty"`
 	// The size of settings.client_ca, even if the response omits it. Older members report 0.
 	ClientCaBytes int64 `protobuf:"varint,15,opt,name=client_ca_bytes,json=clientCaBytes,proto3" json:"client_ca_bytes,omitempty"`
+	// The keyspace is a replica that is loading a snapshot of its source, and cannot be read until it has
+	// finished. Older members report importing instead.
+	Reloading     bool `protobuf:"varint,16,opt,name=reloading,proto3" json:"reloading,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -270,6 +273,13 @@ func (x *Keyspace) GetClientCaBytes() int64 {
 		return x.ClientCaBytes
 	}
 	return 0
+}
+
+func (x *Keyspace) GetReloading() bool {
+	if x != nil {
+		return x.Reloading
+	}
+	return false
 }
 
 type KeyspaceCreateRequest struct {
@@ -1513,7 +1523,7 @@ const file_metastorepb_keyspaces_proto_rawDesc = "" +
 	"\t_watchersB\f\n" +
 	"\n" +
 	"_client_caB\x12\n" +
-	"\x10_history_seconds\"\xd4\x03\n" +
+	"\x10_history_seconds\"\xf2\x03\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12:\n" +
@@ -1532,7 +1542,8 @@ const file_metastorepb_keyspaces_proto_rawDesc = "" +
 	"\x06alarms\x18\f \x03(\tR\x06alarms\x12\x14\n" +
 	"\x05group\x18\r \x01(\rR\x05group\x12%\n" +
 	"\x0eusers_revision\x18\x0e \x01(\x04R\rusersRevision\x12&\n" +
-	"\x0fclient_ca_bytes\x18\x0f \x01(\x03R\rclientCaBytes\"g\n" +
+	"\x0fclient_ca_bytes\x18\x0f \x01(\x03R\rclientCaBytes\x12\x1c\n" +
+	"\treloading\x18\x10 \x01(\bR\treloading\"g\n" +
 	"\x15KeyspaceCreateRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.metastore.v1.KeyspaceSettingsR\bsettings\"L\n" +

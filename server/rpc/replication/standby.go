@@ -27,7 +27,7 @@ func (s *session) followKeyspaces(ctx context.Context) error {
 	var errs []error
 	listed := map[string]bool{}
 	for _, theirs := range list.Keyspaces {
-		if listed[theirs.Name] = true; theirs.Importing {
+		if listed[theirs.Name] = true; theirs.Importing || theirs.Reloading {
 			if s.k.replication().PromotionRequested {
 				errs = append(errs, refuse("the source is still importing keyspace %s", theirs.Name))
 			}

@@ -60,6 +60,18 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 			resp.More = true
 			continue
 		}
+		switch s.Keyspace.Availability() {
+		case state.Absent:
+			resp.More = true
+			continue
+		case state.Reloading:
+			// The client keeps what it has of a reloading tenant. The response does not promise more, because one
+			// tenant's load would then hold up the recovery points of all others.
+			if s.Name != DefaultKeyspaceName {
+				continue
+			}
+		case state.Forwarding, state.Fenced, state.Paused, state.Writable:
+		}
 		switch err := k.readChanges(); {
 		case k.Keyspace.IsDeleted():
 			// The keyspace was deleted during the read, so its rows may be incomplete. Ignore the result and

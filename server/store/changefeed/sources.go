@@ -41,7 +41,7 @@ func ListKeyspaceSources(ctx context.Context, defaultKeyspace *state.Keyspace, c
 			// k is stale: a Raft snapshot, a keyspace move or a restore has replaced it since it was listed.
 			// Leave source.Keyspace nil so that it is not read, because both its original ID and the read
 			// barrier may be out of date.
-		case i.Importing || ready && k.KV().IsRetired():
+		case i.Stage().IsFilling():
 			continue
 		case ready && !listed[source.OriginalID]:
 			// At the end of a move between Raft groups, the keyspace is listed twice, once in each group.

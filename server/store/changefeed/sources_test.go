@@ -2,6 +2,7 @@ package changefeed
 
 import (
 	"context"
+	"math"
 	"slices"
 	"testing"
 
@@ -38,6 +39,45 @@ func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
 	}
 	if r := read(nil); !slices.Equal(r.Deleted, []uint32{originalID}) || r.More {
 		t.Errorf("without keyspaces: deleted %v, more %v; want %d, and no more", r.Deleted, r.More, originalID)
+	}
+}
+
+// machineCatalog lists the keyspaces of one state machine.
+type machineCatalog struct{ *state.Machine }
+
+func (c machineCatalog) FindKeyspace(name string) *state.Keyspace         { return c.KeyspaceByName(name) }
+func (machineCatalog) CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo { return k.Info() }
+
+func TestReloadingReplicaIsNotDeletedAndHoldsUpNoOtherKeyspace(t *testing.T) {
+	m := newMember(t)
+	m.apply(state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, false))
+	inReplica := func(c state.Command) {
+		c.Keyspace = m.KeyspaceByName("one").ID()
+		m.apply(c)
+	}
+	cursor := Cursor{ClusterID: 7}
+	read := func() *metastorepb.ChangesResponse {
+		noWait := func(context.Context, *state.Keyspace) error { return nil }
+		sources, err := ListKeyspaceSources(t.Context(), m.Keyspace, machineCatalog{m.Machine}, noWait)
+		m.must(err)
+		r, err := ReadChanges(sources, cursor.NextRequest(1), ReadOptions{ClusterID: 7, MaxResponseBytes: 1000})
+		m.must(err)
+		m.must(cursor.ApplyResponse(r))
+		return r
+	}
+	starting := &state.Replication{Phase: state.PhaseStarting, Source: &state.ReplicaSource{}, Session: 1}
+	inReplica(state.NewSetReplicationCommand(starting, 0))
+	read()
+
+	inReplica(state.NewReplicaDiscardCommand(1, 0, math.MaxInt64, 50))
+	m.put("a", "v")
+	if r := read(); len(r.Deleted) > 0 || r.More || len(r.Keyspaces) != 1 || cursor.KeyspaceByName("one") == nil {
+		t.Errorf("during the load: got %v; want only the change of the default keyspace", r)
+	}
+
+	inReplica(state.NewReplicaFinishLoadCommand(1))
+	if r := read(); len(r.Keyspaces) != 1 || r.Keyspaces[0].Beginning != metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP {
+		t.Errorf("after the load: got %v; want a gap in the replica", r)
 	}
 }
 

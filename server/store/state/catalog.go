@@ -12,7 +12,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// KeyspaceInfo is a keyspace's entry in the catalog, the replicated list of keyspaces.
+// KeyspaceInfo is a keyspace's entry in the catalog, the replicated list of keyspaces. Use Stage instead of
+// interpreting Importing, ReplacesID, FrozenForTargetID and DeletedAtUnixMillis.
 type KeyspaceInfo struct {
 	ID   KeyspaceID
 	Name string
@@ -216,7 +217,7 @@ func (c *keyspaceCatalog) put(k *Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := k.Info()
-	if c.keyspacesByID[k.id] = k; i.ReplacesID == 0 {
+	if c.keyspacesByID[k.id] = k; !i.Stage().IsDuplicate() {
 		c.keyspacesByName[i.Name] = k
 	}
 	if i.OriginalID != 0 {
@@ -262,13 +263,6 @@ func (k *Keyspace) Info() *KeyspaceInfo {
 		return i
 	}
 	return &KeyspaceInfo{}
-}
-
-// IsServable reports whether this Raft group can serve the keyspace: the group stores its keys, and no import
-// or move is writing to it.
-func (k *Keyspace) IsServable() bool {
-	i := k.Info()
-	return !i.Importing && i.Group == 0 && i.ReplacesID == 0
 }
 
 // KeyspaceByName returns the keyspace with the given name, or nil. The caller must check IsServable before

@@ -19,7 +19,7 @@ import (
 // m's keyspace catalog. m must be the machine of FirstGroup. Unfinished imports are omitted.
 func (m *Machine) KeyspacesMissingFromCatalog(other *Machine) (missed []*Keyspace) {
 	for _, k := range slices.Concat(other.Keyspaces(), other.SoftDeletedKeyspaces()) {
-		if k.id > m.lastKeyspaceID && m.softDeletedByID[k.id] == nil && !k.Info().Importing {
+		if k.id > m.lastKeyspaceID && m.softDeletedByID[k.id] == nil && !k.Stage().IsFilling() {
 			missed = append(missed, k)
 		}
 	}
@@ -147,11 +147,11 @@ func (m *Machine) applyWithoutRaft(commands []Command) error {
 func (m *Machine) commandsForMissedImports(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
 		i, targetGroup := k.Info(), m.machineHostingKeyspace(k, others)
-		if targetGroup == nil || targetGroup.KeyspaceByID(k.id) == nil || targetGroup.KeyspaceByID(k.id).Info().Importing {
+		if targetGroup == nil || targetGroup.KeyspaceByID(k.id) == nil || targetGroup.KeyspaceByID(k.id).Stage().IsFilling() {
 			continue
 		}
 		switch source := m.keyspacesByID[i.ReplacesID]; {
-		case i.ReplacesID == 0 && i.Importing:
+		case i.Stage() == StageImporting:
 			commands = append(commands, NewFinishImportCommand(k.id))
 		case source != nil && source != k: // k is the target of a move or a restore
 			sourceGroup := m.machineHostingKeyspace(source, others)
@@ -225,7 +225,7 @@ func (m *Machine) commandsForMissedDeletions(others []*Machine) (commands []Comm
 		switch i := k.Info(); {
 		case m.softDeletedByID[k.id] != nil:
 			commands = append(commands, NewPurgeKeyspaceCommand(i))
-		case i.Importing || i.ReplacesID != 0:
+		case i.Stage().IsProvisional():
 			commands = append(commands, NewAbortImportCommand(k.id))
 		default:
 			commands = append(commands, NewDeleteKeyspaceCommand(k.id))

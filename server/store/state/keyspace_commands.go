@@ -134,11 +134,11 @@ func (a *applier) addKeyspace(i *KeyspaceInfo) error {
 // findKeyspaceByName returns the keyspace with the given name, including one created by the current batch, or nil.
 func (a *applier) findKeyspaceByName(name string) *Keyspace {
 	for _, k := range a.createdKeyspaces {
-		if k.Info().Name == name && k.Info().ReplacesID == 0 && a.machine.keyspacesByID[k.id] == k {
+		if k.Info().Name == name && !k.Stage().IsDuplicate() && a.machine.keyspacesByID[k.id] == k {
 			return k
 		}
 	}
-	if k := a.machine.catalog.findByName(name); k != nil && k.Info().ReplacesID == 0 && a.machine.keyspacesByID[k.id] == k {
+	if k := a.machine.catalog.findByName(name); k != nil && !k.Stage().IsDuplicate() && a.machine.keyspacesByID[k.id] == k {
 		return k
 	}
 	return nil
@@ -179,7 +179,7 @@ func (m *Machine) openKeyspaceFromCatalog(i KeyspaceInfo) (*Keyspace, error) {
 		k.catalogEntry.Store(&i)
 		return k, nil
 	}
-	if i.Importing {
+	if i.Stage().IsFilling() {
 		imp, err := newKeyspaceImporter(m.engine, prefix, &m.sharedWriterMemory)
 		if err != nil {
 			return nil, err

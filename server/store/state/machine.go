@@ -160,7 +160,7 @@ func (m *Machine) openCatalog(rows *catalogRows) error {
 		if err != nil {
 			return fmt.Errorf("open keyspace %q: %w", i.Name, err)
 		}
-		if i.DeletedAtUnixMillis != 0 {
+		if i.Stage() == StageSoftDeleted {
 			k.isDeleted.Store(true)
 			m.softDeletedByID[i.ID] = k
 			continue

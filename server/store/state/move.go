@@ -90,7 +90,7 @@ func (c *keyspaceCatalog) findByOriginalID(origin KeyspaceID) *Keyspace {
 	if k := c.keyspacesByOriginalID[origin]; k != nil {
 		return k
 	}
-	if k := c.keyspacesByID[origin]; k != nil && k.Info().ReplacesID == 0 {
+	if k := c.keyspacesByID[origin]; k != nil && !k.Stage().IsDuplicate() {
 		return k
 	}
 	return nil

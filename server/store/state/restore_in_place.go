@@ -22,9 +22,7 @@ func NewRestoreKeyspaceCommand(id KeyspaceID) Command {
 // IsRestoreTarget reports whether k is the target of an in-place restore.
 func (m *Machine) IsRestoreTarget(k *Keyspace) bool {
 	i := k.Info()
-	if i.ReplacesID == 0 || i.ReplacesID == i.ID {
-		// k is not a replacement for another keyspace: it is an ordinary keyspace, or has itself been
-		// replaced.
+	if s := i.Stage(); s != StageCopyFilling && s != StageCopyFilled {
 		return false
 	}
 	source := m.KeyspaceByID(i.ReplacesID)

@@ -44,7 +44,7 @@ type KeyspaceReport struct {
 // keyspaces.
 func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err error) {
 	for _, k := range m.Keyspaces() {
-		if i := k.Info(); i.Group != 0 || i.ReplacesID != 0 || firstGroup.IsPermanentlyDeleted(i.ID) || firstGroup.SoftDeletedKeyspaceByID(i.ID) != nil {
+		if i := k.Info(); i.Group != 0 || i.Stage().IsDuplicate() || firstGroup.IsPermanentlyDeleted(i.ID) || firstGroup.SoftDeletedKeyspaceByID(i.ID) != nil {
 			continue // The keyspace is stored in another Raft group, or this copy is left over from a move.
 		}
 		c := KeyspaceReport{Name: k.Info().Name, ID: uint32(k.ID()), ImportInProgress: !k.IsServable()}

@@ -269,6 +269,8 @@ func (w pageViewBuilder) buildKeyspaceRows() (rows []keyspaceRow) {
 		}
 		if k.Importing {
 			row.State = "being imported"
+		} else if k.Reloading {
+			row.State = "loading a snapshot"
 		}
 		if prev, ok := before[k.Id]; ok {
 			row.Writes = w.formatRate(float64(k.Revision), float64(prev))
