@@ -223,6 +223,10 @@ func TestAuthTokensSurviveMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, n := range nodes {
+		// A member that has yet to apply the change accepts the token, and the put then fails with another error.
+		if err := n.raftGroups.DriverByID(2).ReadBarrier(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		// Use plain gRPC, because etcd's client would retry for seconds.
 		kv := pb.NewKVClient(dialHost(t, n, "a."+keyspaceDomain))
 		if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unauthenticated {
