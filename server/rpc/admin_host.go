@@ -4,7 +4,10 @@ import (
 	"context"
 
 	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/intake"
 	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/copyspace"
+	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
 
 	"google.golang.org/protobuf/proto"
@@ -15,8 +18,20 @@ import (
 func (s *Server) adminOptions() admin.Options {
 	return admin.Options{
 		DefaultServer: defaultKeyspaceAdapter{s}, Backend: s.backend, Catalog: s.opts.Keyspaces, QuotaBytes: s.opts.QuotaBytes,
-		MaxMessageBytes: s.opts.MaxRequestBytes + requestOverheadBytes, SnapshotUploadDir: s.opts.SnapshotUploadDir,
+		MaxMessageBytes: s.opts.MaxRequestBytes + requestOverheadBytes, Intake: s.intake,
 	}
+}
+
+func (s *Server) newIntake() *intake.Intake {
+	return intake.New(intake.Options{
+		Dir:  s.opts.SnapshotUploadDir,
+		Size: func() engine.SpaceUsage { return s.backend.Keyspace().Size() },
+		Space: copyspace.Member{
+			QuotaBytes:     s.opts.QuotaBytes,
+			HasSoftDeleted: func() bool { return len(s.opts.Keyspaces.SoftDeletedKeyspaces()) > 0 },
+			CheckFreeSpace: s.opts.CheckFreeSpace,
+		},
+	})
 }
 
 // defaultKeyspaceAdapter adapts the Server of the default keyspace to admin.DefaultKeyspaceServer.

@@ -18,6 +18,7 @@
 //   - codec encodes and decodes messages.
 //   - grpcserver is the HTTP/2 transport.
 //   - httpapi serves the HTTP endpoints and the JSON gateway.
+//   - intake spools, verifies and admits the snapshots of imports, restores and replicas.
 //   - replication makes a keyspace a replica of another store.
 //   - requests validates requests.
 //   - rpcerr translates internal errors into gRPC status errors.

@@ -243,6 +243,7 @@ func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 		}
 	}}
 	i.opts.Keyspaces, i.opts.QuotaBytes = g, 1_000_000
+	i.intake = i.newIntake()
 	k := i.Server.backend.Keyspace()
 	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenantRestore(tenantServerAdapter{newTenantAPI(i.Server, k)}).LoadSnapshot(t.Context(), k, file)
 	if !errors.Is(err, status.Error(codes.Unavailable, metastorepb.NoRoomNow)) || g.commands != 1 {

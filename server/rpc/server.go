@@ -10,6 +10,7 @@ import (
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
+	"metastore.io/metastore/server/rpc/intake"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/rpc/replication"
 	"metastore.io/metastore/server/sys/pace"
@@ -63,6 +64,8 @@ type Server struct {
 	// keyspaceRouter routes RPCs to tenant keyspaces. It is set only on the default keyspace's Server, and
 	// only if tenant keyspaces are enabled.
 	keyspaceRouter *keyspaceRouter
+	// intake receives snapshots. It is set whenever keyspaceRouter is.
+	intake *intake.Intake
 	// replicas is shared by all keyspaces. It is nil if tenant keyspaces are disabled.
 	replicas *replication.Manager
 	// tenantAPI is the tenant that this Server belongs to, or nil for the default keyspace.
@@ -95,8 +98,9 @@ func New(b Backend, o Options) (*Server, error) {
 		return nil, fmt.Errorf("register health check metrics: %w", err)
 	}
 	if s.opts.Keyspaces != nil {
+		s.intake = s.newIntake()
 		s.keyspaceRouter = newKeyspaceRouter(s)
-		s.replicas = replication.New(replication.Options{Options: s.adminOptions(), LeaderChanged: b.LeaderChanged, CheckFreeSpace: o.CheckFreeSpace, Logger: s.opts.Logger})
+		s.replicas = replication.New(replication.Options{Options: s.adminOptions(), LeaderChanged: b.LeaderChanged, Logger: s.opts.Logger})
 	}
 	s.setHealthStatus(true, "")
 	return s, nil

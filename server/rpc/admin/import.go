@@ -2,15 +2,14 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 	"time"
 
 	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/rpc/intake"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/copyspace"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/mvcc"
@@ -45,9 +44,8 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 			return err
 		}
 		defer end()
-		stream = &importStreamWithTimeout{importStream: stream, startedAt: time.Now()}
 	}
-	first, err := stream.Recv()
+	first, err := intake.WithIdleTimeout(stream.Recv)
 	if err != nil {
 		return err
 	}
@@ -62,16 +60,12 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 	if err := state.CheckKeyspaceName(first.Name); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
-	path, err := s.spoolUploadToFile(stream, first)
-	defer func() {
-		if path != "" {
-			_ = os.Remove(path) // if this fails, the member removes the file at its next start
-		}
-	}()
+	snapshot, err := s.receiveUpload(ctx, stream, first)
 	if err != nil {
 		return err
 	}
-	leaseless, err := s.importSnapshotFile(ctx, path, first)
+	defer snapshot.Close()
+	leaseless, err := s.importSnapshotFile(ctx, snapshot.File, first)
 	if err != nil {
 		return err
 	}
@@ -82,26 +76,9 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 	return stream.SendAndClose(&metastorepb.KeyspaceImportResponse{Keyspace: s.keyspaceToProto(k), Leaseless: int64(leaseless)})
 }
 
-// importSnapshotFile validates a snapshot file and loads it into the keyspace. It returns the number of keys whose
-// lease is missing from the snapshot.
-func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
-	check := etcdsnap.HashRequired
-	if r.SkipHashCheck {
-		check = etcdsnap.HashSkipped
-	}
-	pacer := pace.New()
-	rowBytes := 0
-	if s.tenantRestore != nil {
-		rowBytes = s.opts.MaxMessageBytes
-	}
-	file, err := etcdsnap.OpenUntrusted(path, check, rowBytes, func() error { return pacer.Pause(ctx) })
-	if err != nil && ctx.Err() != nil {
-		return 0, rpcerr.ToGRPC(ctx.Err())
-	}
-	if err != nil {
-		return 0, status.Errorf(codes.InvalidArgument, "cannot import the snapshot: %v", errors.Unwrap(err))
-	}
-	defer func() { _ = file.Close() }() // the file was only read, so a failed Close loses nothing
+// importSnapshotFile checks the contents of a snapshot and loads them into the keyspace. It returns the number of keys
+// whose lease is missing from the snapshot.
+func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, file *etcdsnap.File, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
 	if s.tenantRestore != nil {
 		if err := s.tenantRestore.checkSnapshotLimits(ctx, file); err != nil {
 			return 0, err
@@ -200,39 +177,6 @@ func errFeatureNeedsUpgrade(what string) error {
 	return status.Errorf(codes.FailedPrecondition, "%s requires all members to run this version; upgrade them, then run: metastore upgrade finish", what)
 }
 
-// spoolUploadToFile writes the uploaded snapshot to a temporary file. It enforces the quota during the upload, because
-// the volume must also hold the imported data.
-func (s *KeyspacesServer) spoolUploadToFile(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
-	f, err := s.opts.CreateSnapshotFile()
-	if err != nil {
-		return "", rpcerr.ToGRPC(err)
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	size := int64(0)
-	pacer := pace.New()
-	for {
-		size += int64(len(r.Blob))
-		if s.tenantRestore != nil {
-			if err := s.tenantRestore.addUploadedBytes(len(r.Blob)); err != nil {
-				return f.Name(), err
-			}
-		} else if used := s.opts.Backend.Keyspace().Size().QuotaUsageBytes(); s.opts.QuotaBytes >= 0 && used+size > s.opts.QuotaBytes {
-			return f.Name(), status.Errorf(codes.ResourceExhausted, "the snapshot does not fit into the members' quota: %d of %d bytes are in use%s", used, s.opts.QuotaBytes, s.softDeletedPurgeHint())
-		}
-		if _, err := f.Write(r.Blob); err != nil {
-			return f.Name(), rpcerr.ToGRPC(err)
-		}
-		if err := pacer.Pause(stream.Context()); err != nil {
-			return f.Name(), rpcerr.ToGRPC(err)
-		}
-		if r, err = stream.Recv(); errors.Is(err, io.EOF) {
-			return f.Name(), nil
-		} else if err != nil {
-			return f.Name(), err
-		}
-	}
-}
-
 // checkPasswordHashes rejects a snapshot with a password hash that a client would not be allowed to set.
 func (s *KeyspacesServer) checkPasswordHashes(file *etcdsnap.File) error {
 	users, err := file.Users()
@@ -311,7 +255,7 @@ func (s *KeyspacesServer) checkImportSpace(ctx context.Context) error {
 	if err := s.opts.DefaultServer.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil {
 		return err
 	}
-	if s.tenantRestore != nil && s.tenantRestore.freeQuotaBytes() < 0 {
+	if s.tenantRestore != nil && !s.opts.Intake.HasQuotaFor(copyspace.TenantRestore) {
 		return errTemporarilyNoSpace
 	}
 	return nil

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -24,9 +23,6 @@ type KeyspacesServer struct {
 	opts Options
 	// settingsLock serializes updateSettingsByFullReplace on this member.
 	settingsLock chan struct{}
-	// totalUploadedBytes is the total size of the snapshots that tenants have uploaded to this member for
-	// restores that are still running.
-	totalUploadedBytes *atomic.Int64
 	// tenantRestore holds the state of the RPC if a tenant is restoring its own keyspace. It is nil when
 	// serving cluster administrators.
 	tenantRestore *tenantRestore
@@ -34,14 +30,14 @@ type KeyspacesServer struct {
 
 // NewKeyspacesServer creates the Keyspaces service for cluster administrators.
 func NewKeyspacesServer(o Options) *KeyspacesServer {
-	return &KeyspacesServer{opts: o, settingsLock: make(chan struct{}, 1), totalUploadedBytes: new(atomic.Int64)}
+	return &KeyspacesServer{opts: o, settingsLock: make(chan struct{}, 1)}
 }
 
 // ForTenantRestore returns a server for a single Import RPC that a tenant sends to its own endpoint. That RPC
 // can only restore the tenant's keyspace.
 func (s *KeyspacesServer) ForTenantRestore(t TenantServer) *KeyspacesServer {
 	server := *s
-	server.tenantRestore = &tenantRestore{tenant: t, opts: s.opts, totalUploadedBytes: s.totalUploadedBytes}
+	server.tenantRestore = &tenantRestore{tenant: t, opts: s.opts}
 	return &server
 }
 

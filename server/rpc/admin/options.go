@@ -2,10 +2,10 @@ package admin
 
 import (
 	"context"
-	"os"
 	"time"
 
 	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/rpc/intake"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
@@ -24,19 +24,8 @@ type Options struct {
 	QuotaBytes int64
 	// MaxMessageBytes is the size of the largest message that a client may send.
 	MaxMessageBytes int
-	// SnapshotUploadDir holds uploaded snapshots during their import. If it is empty, the system's temporary
-	// directory is used.
-	SnapshotUploadDir string
-}
-
-// CreateSnapshotFile creates a temporary file in SnapshotUploadDir.
-func (o *Options) CreateSnapshotFile() (*os.File, error) {
-	if o.SnapshotUploadDir != "" {
-		if err := os.MkdirAll(o.SnapshotUploadDir, 0o700); err != nil {
-			return nil, err
-		}
-	}
-	return os.CreateTemp(o.SnapshotUploadDir, "import-*.db")
+	// Intake receives the snapshots of imports, restores and replicas.
+	Intake *intake.Intake
 }
 
 // DefaultKeyspaceServer is the API server of the default keyspace, which hosts the services. It is safe for concurrent

@@ -5,15 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"os"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"metastore.io/metastore/server/rpc/access"
-	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/intake"
+	"metastore.io/metastore/server/store/copyspace"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
@@ -39,13 +38,16 @@ func rejectSnapshot(format string, args ...any) error {
 // load replaces the replica's data with a snapshot of the source. Nothing changes before the whole snapshot is
 // stored and verified. If the leader fails after that, the next one needs a new snapshot.
 func (s *session) load(ctx context.Context) error {
-	return s.withSnapshot(ctx, func(file *etcdsnap.File, need etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
+	return s.withSnapshot(ctx, func(file *intake.Snapshot, need etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
 		metadata, err := file.ValidateForRestore(state.ForcedPromotionRevisionBump)
 		if err != nil {
 			return rejectSnapshot("%w", err)
 		}
 		if err := s.checkSnapshotFits(need); err != nil {
 			return err
+		}
+		if err := file.Admit(ctx, s.k.Keyspace().KV().RowBytes(), need.TotalRowBytes); err != nil {
+			return cmp.Or(ctx.Err(), rejectSnapshot("%w", err))
 		}
 		began, pacer := time.Now(), pace.NewForProposals(s.opts.DefaultServer.ActivityCounter)
 		for from, to := int64(0), int64(0); to != math.MaxInt64; from = to {
@@ -63,12 +65,18 @@ func (s *session) load(ctx context.Context) error {
 			if s.k.Keyspace().IsOutOfSpace() {
 				return state.ErrNoSpace
 			}
-			return cmp.Or(s.k.propose(ctx, state.NewReplicaRowsCommand(s.id, rows)), pacer.Pause(ctx))
+			var rowBytes int64
+			for _, r := range rows {
+				rowBytes += int64(len(r.Key) + len(r.Value))
+			}
+			propose := func() error { return s.k.propose(ctx, state.NewReplicaRowsCommand(s.id, rows)) }
+			return cmp.Or(file.LoadRows(rowBytes, propose), pacer.Pause(ctx))
 		})
 		if err == nil {
 			err = s.k.propose(ctx, state.NewReplicaFinishLoadCommand(s.id))
 		}
-		if errors.Is(err, state.ErrNoSpace) || errors.Is(err, state.ErrMalformedCommand) {
+		if errors.Is(err, state.ErrNoSpace) || errors.Is(err, state.ErrNoSpaceForKeyspaceCopy) ||
+			errors.Is(err, state.ErrMalformedCommand) {
 			return rejectSnapshot("%w", err)
 		} else if err != nil {
 			return fmt.Errorf("load the source's snapshot: %w", err)
@@ -79,16 +87,13 @@ func (s *session) load(ctx context.Context) error {
 }
 
 func (s *session) checkSnapshotFits(need etcdsnap.ResourceRequirements) error {
-	others := max(s.opts.Backend.Keyspace().Size().UsedBytes-s.k.Keyspace().KV().RowBytes(), 0)
 	switch quota := s.quotaBytes(); {
 	case quota >= 0 && need.TotalRowBytes >= quota:
 		return rejectSnapshot("its %d bytes of keys and history exceed the quota of %d bytes; raise the quota, or compact the source", need.TotalRowBytes, quota)
-	case s.opts.QuotaBytes >= 0 && others+need.TotalRowBytes >= s.opts.QuotaBytes:
-		return rejectSnapshot("its %d bytes of keys and history exceed the members' quota, of which %d of %d bytes are in use", need.TotalRowBytes, others, s.opts.QuotaBytes)
 	case need.RowCount > mvcc.MaxKeys:
 		return rejectSnapshot("it has more than %d revisions", mvcc.MaxKeys)
-	case s.k.tenant != nil && need.Revision > admin.MaxTenantRevision:
-		return rejectSnapshot("its revision %d exceeds the maximum of %d", need.Revision, int64(admin.MaxTenantRevision))
+	case s.k.tenant != nil && need.Revision > intake.MaxTenantRevision:
+		return rejectSnapshot("its revision %d exceeds the maximum of %d", need.Revision, int64(intake.MaxTenantRevision))
 	}
 	return s.checkLeaseCount(need.LeaseCount)
 }
@@ -101,27 +106,22 @@ func (s *session) checkLeaseCount(n int) error {
 }
 
 // withSnapshot downloads and validates a snapshot of the source, and passes it to use.
-func (s *session) withSnapshot(ctx context.Context, use func(*etcdsnap.File, etcdsnap.ResourceRequirements, etcdsnap.KeyspaceData) error) error {
+func (s *session) withSnapshot(ctx context.Context, use func(*intake.Snapshot, etcdsnap.ResourceRequirements, etcdsnap.KeyspaceData) error) error {
 	select {
 	case s.snapshotSemaphore <- struct{}{}:
 		defer func() { <-s.snapshotSemaphore }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	f, err := s.opts.CreateSnapshotFile()
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.Remove(f.Name()) }() // if this fails, the member removes the file at its next start
-	if err := errors.Join(s.download(ctx, f), f.Close()); err != nil {
+	file, err := s.download(ctx)
+	switch {
+	case errors.As(err, new(intake.InvalidError)), errors.Is(err, intake.ErrBusy),
+		errors.Is(err, state.ErrNoSpaceForKeyspaceCopy):
+		return rejectSnapshot("%w", err)
+	case err != nil:
 		return fmt.Errorf("download a snapshot of the source: %w", err)
 	}
-	pacer := pace.New()
-	file, err := etcdsnap.OpenUntrusted(f.Name(), etcdsnap.HashRequired, maxRowBytes, func() error { return pacer.Pause(ctx) })
-	if err != nil {
-		return rejectSnapshot("%w", errors.Unwrap(err))
-	}
-	defer func() { _ = file.Close() }() // the file was only read
+	defer file.Close()
 	need, err := file.MeasureRequirements(maxRevisionBytes)
 	if err != nil {
 		return rejectSnapshot("%w", err)
@@ -139,30 +139,40 @@ func (s *session) withSnapshot(ctx context.Context, use func(*etcdsnap.File, etc
 	return use(file, need, data)
 }
 
-func (s *session) download(ctx context.Context, to io.Writer) error {
-	ctx, cancel := context.WithCancel(ctx)
+func (s *session) download(ctx context.Context) (*intake.Snapshot, error) {
+	streamCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stalled := time.AfterFunc(stallTimeout, cancel)
-	defer stalled.Stop()
-	stream, err := pb.NewMaintenanceClient(s.src).Snapshot(ctx, &pb.SnapshotRequest{})
-	var received int64
-	for err == nil {
-		var r *pb.SnapshotResponse
-		if r, err = stream.Recv(); errors.Is(err, io.EOF) {
-			return nil
-		} else if err != nil {
-			break
+	var stream pb.Maintenance_SnapshotClient
+	next := func() (c intake.Chunk, err error) {
+		if stream == nil { // opened here, so that the intake's idle timeout applies
+			if stream, err = pb.NewMaintenanceClient(s.src).Snapshot(streamCtx, &pb.SnapshotRequest{}); err != nil {
+				return c, err
+			}
 		}
-		stalled.Reset(stallTimeout)
-		remaining := int64(min(r.RemainingBytes, math.MaxInt64/2))
-		received += int64(len(r.Blob))
-		if quota := s.quotaBytes(); quota >= 0 && (received+remaining-snapshotAllowanceBytes)/maxSnapshotToQuotaRatio > quota {
-			return rejectSnapshot("its %d bytes far exceed the quota of %d bytes; raise the quota, or compact and defragment the source", received+remaining, quota)
-		}
-		if s.opts.CheckFreeSpace != nil && s.opts.CheckFreeSpace(remaining) != nil {
-			return rejectSnapshot("the leader's volume has too little free space for its %d bytes", received+remaining)
-		}
-		_, err = to.Write(r.Blob)
+		r, err := stream.Recv()
+		return intake.Chunk{Data: r.GetBlob(), RemainingBytes: int64(min(r.GetRemainingBytes(), math.MaxInt64/2))}, err
 	}
-	return err
+	return s.opts.Intake.Receive(ctx, intake.Request{
+		Operation: loadOperation(s.k.replication()), Next: next, CheckSize: s.checkFileSize,
+		HashCheck: etcdsnap.HashRequired, MaxRowBytes: maxRowBytes,
+	})
+}
+
+func (s *session) checkFileSize(sizeBytes int64) error {
+	if quota := s.quotaBytes(); quota >= 0 && (sizeBytes-snapshotAllowanceBytes)/maxSnapshotToQuotaRatio > quota {
+		return rejectSnapshot("its %d bytes far exceed the quota of %d bytes; "+
+			"raise the quota, or compact and defragment the source", sizeBytes, quota)
+	}
+	return nil
+}
+
+// loadOperation selects the space limits for a replica's next load.
+func loadOperation(r *state.Replication) copyspace.Operation {
+	switch {
+	case r.Phase == state.PhaseFollowing || r.SyncedAtUnixMillis != 0:
+		return copyspace.ReplicaResync
+	case r.ParentID != 0 || r.Source != nil && r.Source.AllKeyspaces:
+		return copyspace.StandbyStart
+	}
+	return copyspace.ReplicaStart
 }

@@ -31,9 +31,7 @@ type Options struct {
 	admin.Options
 	// LeaderChanged returns a channel that is closed when the leader of the first Raft group changes.
 	LeaderChanged func() <-chan struct{}
-	// CheckFreeSpace returns an error unless the member's volume has space for more bytes. It may be nil.
-	CheckFreeSpace func(bytes int64) error
-	Logger         *slog.Logger
+	Logger        *slog.Logger
 }
 
 // Manager runs the replicas of one member. It is safe for concurrent use.

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sync/errgroup"
 
+	"metastore.io/metastore/server/rpc/intake"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/lease"
@@ -204,7 +205,7 @@ func (s *session) syncAuth(ctx context.Context) error {
 	}
 	if !current {
 		s.log.Info("the source's users or roles have changed; copying them from a snapshot")
-		err = s.withSnapshot(ctx, func(_ *etcdsnap.File, _ etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
+		err = s.withSnapshot(ctx, func(_ *intake.Snapshot, _ etcdsnap.ResourceRequirements, data etcdsnap.KeyspaceData) error {
 			return s.proposeAuth(ctx, data)
 		})
 	}

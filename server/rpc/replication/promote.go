@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"metastore.io/metastore/server/rpc/intake"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/mvcc"
@@ -114,7 +115,7 @@ func (s *session) hashSource(ctx context.Context) (h mvcc.KVHash, err error) {
 		return h, err
 	}
 	if isEtcd := info.Keyspace == ""; isEtcd {
-		err = s.withSnapshot(ctx, func(file *etcdsnap.File, _ etcdsnap.ResourceRequirements, _ etcdsnap.KeyspaceData) (err error) {
+		err = s.withSnapshot(ctx, func(file *intake.Snapshot, _ etcdsnap.ResourceRequirements, _ etcdsnap.KeyspaceData) (err error) {
 			h, err = file.HashKV()
 			return err
 		})
