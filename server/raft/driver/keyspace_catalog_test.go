@@ -18,6 +18,7 @@ func TestEnsureInGroupFollowsMove(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
+	raiseToNewestLevel(t, d)
 	do := func(c state.Command) {
 		t.Helper()
 		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
@@ -93,6 +94,7 @@ func TestDeleteWaitsForTheGroup(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
+	raiseToNewestLevel(t, d)
 	for _, c := range []state.Command{state.NewAddGroupCommand(2), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)} {
 		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 			t.Fatal(err)

@@ -112,6 +112,7 @@ func TestSoftDeletedKeyspacesExpire(t *testing.T) {
 	d.cfg.Runtime = clock
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
+	raiseToNewestLevel(t, d)
 	day := SoftDeleteRetention
 	for name, age := range map[string]time.Duration{"dated too early": day, "young": day - 8*time.Hour, "dated too late": -10 * day} {
 		name = strings.ReplaceAll(name, " ", "-")
@@ -146,6 +147,7 @@ func TestFutureDatedDeletionExpires(t *testing.T) {
 	d.cfg.Runtime = clock
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
+	raiseToNewestLevel(t, d)
 	for _, step := range []struct {
 		name  string
 		ahead time.Duration
@@ -173,6 +175,7 @@ func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
+	raiseToNewestLevel(t, d)
 	runs := func(name string) {
 		t.Helper()
 		for end := time.Now().Add(30 * time.Second); !d.Machine().KeyspaceByName(name).Leases().IsPrimary(); time.Sleep(time.Millisecond) {

@@ -158,6 +158,9 @@ func (d *Driver) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest) e
 	c.Caller = r.Caller
 	if err := d.proposeAndCheckResult(ctx, c); err != nil {
 		g.moveTracker.endMove(r.KeyspaceID)
+		if errors.Is(err, state.ErrFeatureLevelTooLow) {
+			return state.ErrGroupNotFound // a cluster at such a level has only the first group
+		}
 		return err
 	}
 	m := &keyspaceMove{groups: g, caller: r.Caller, source: g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(r.KeyspaceID)), target: g.Machine().ReplacementKeyspace(r.KeyspaceID)}

@@ -23,6 +23,7 @@ func TestRepeatedTokenTransfer(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
+	raiseToNewestLevel(t, d)
 	do := func(c state.Command) {
 		t.Helper()
 		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
@@ -73,6 +74,7 @@ func freeze(t *testing.T, before ...state.Command) frozenFixture {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	d.Start(&noPeers{}, nil)
 	t.Cleanup(d.Close)
+	raiseToNewestLevel(t, d)
 	f := frozenFixture{Driver: d, t: t}
 	f.must(state.NewAddGroupCommand(2))
 	f.must(state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, false))

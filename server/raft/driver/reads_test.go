@@ -66,6 +66,7 @@ func testPutsWhileReadsHang(t *testing.T, remove func(d *Driver) state.Command) 
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
 	defer goOn()
+	raiseToNewestLevel(t, d)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	do := func(c state.Command) {

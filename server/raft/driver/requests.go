@@ -45,9 +45,15 @@ func (d *Driver) LastLogPosition() (index, term uint64) {
 }
 
 // Propose proposes a command and waits until this member has applied it. It returns the result and the term
-// of the entry.
+// of the entry. A command above the cluster's feature level fails with state.ErrFeatureLevelTooLow.
 func (d *Driver) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	w, err := d.raftGroup.Proposals.Add(c)
+	if errors.Is(err, state.ErrFeatureLevelTooLow) {
+		// This member may not have applied the latest feature level yet, which the first group stores.
+		if err = d.cfg.Groups.FirstDriver().ReadBarrier(ctx); err == nil {
+			w, err = d.raftGroup.Proposals.Add(c)
+		}
+	}
 	if err != nil {
 		return state.CommandResult{}, 0, err
 	}
@@ -57,6 +63,7 @@ func (d *Driver) Propose(ctx context.Context, c state.Command) (state.CommandRes
 
 // ProposeAsync is like Propose, but returns immediately and delivers the outcome to receiver. The caller
 // allocates w, and can call w.Cancel to stop waiting, which corresponds to canceling the context of Propose.
+// Unlike Propose, it does not catch up before it refuses a command above the feature level that this member knows.
 func (d *Driver) ProposeAsync(w *raftgroup.ProposalWaiter, c state.Command, receiver raftgroup.ReplyReceiver) error {
 	if err := d.raftGroup.Proposals.AddAsync(w, c, receiver); err != nil {
 		return err

@@ -14,6 +14,7 @@ func TestHubStartsFromLatestState(t *testing.T) {
 		d := newDriver(t, memdisk.New(1), 1, 1)
 		d.Start(&noPeers{}, nil)
 		t.Cleanup(d.Close)
+		raiseToNewestLevel(t, d)
 		if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}

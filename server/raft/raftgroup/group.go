@@ -134,6 +134,7 @@ func New(c Config) (*Group, error) {
 	origin := state.ProposerID{MemberID: c.ID, ProcessIncarnation: c.IncarnationID}
 	proposals := NewProposalTracker(origin)
 	proposals.pendingBytesLimit = pending
+	proposals.checkCommand = func(cmd *state.Command) error { return c.StateMachine.Load().CheckProposal(cmd) }
 	r := &Group{
 		Proposals: proposals,
 		Reads:     NewReadIndexTracker(origin, applied),

@@ -52,6 +52,9 @@ type pendingEntry struct {
 // (invariant 6 in ARCHITECTURE.md). All methods are safe for concurrent use.
 type ProposalTracker struct {
 	proposer state.ProposerID
+	// checkCommand refuses the commands that must not enter the Raft log. Every command of this member passes through
+	// it. Those that other members forward were checked there.
+	checkCommand func(*state.Command) error
 
 	mu sync.Mutex
 	// queuedCommands holds the commands that have not been proposed yet.
@@ -89,7 +92,7 @@ func NewProposalTracker(origin state.ProposerID) *ProposalTracker {
 }
 
 // Add queues a command to be proposed, and returns the waiter that will receive the reply. The caller must
-// then wake the raft goroutine.
+// then wake the raft goroutine. Like AddAsync, Add refuses a command above the cluster's feature level.
 func (p *ProposalTracker) Add(c state.Command) (*ProposalWaiter, error) {
 	return p.addWithReplyChannel(&ProposalWaiter{command: c})
 }
@@ -120,6 +123,11 @@ func (p *ProposalTracker) addWithReplyChannel(w *ProposalWaiter) (*ProposalWaite
 
 func (p *ProposalTracker) add(w *ProposalWaiter) error {
 	w.tracker = p
+	if w.memberChange == nil && p.checkCommand != nil {
+		if err := p.checkCommand(&w.command); err != nil {
+			return err
+		}
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {

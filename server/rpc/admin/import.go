@@ -152,9 +152,6 @@ func (s *KeyspacesServer) createImportTarget(ctx context.Context, r *metastorepb
 	if r.Settings != nil {
 		return nil, status.Error(codes.InvalidArgument, "settings cannot be specified for a restore, because the keyspace keeps its current settings")
 	}
-	if s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
-		return nil, errFeatureNeedsUpgrade("restoring a keyspace in place")
-	}
 	if k := s.opts.Catalog.FindKeyspace(r.Name); k != nil && !k.Replication().IsWritable() {
 		return nil, status.Errorf(codes.FailedPrecondition, "keyspace %q cannot be restored, because it is a replica or is fenced", r.Name)
 	}

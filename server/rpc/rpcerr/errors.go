@@ -94,7 +94,8 @@ func ToGRPC(err error) error {
 		return status.Error(codes.AlreadyExists, state.ErrKeyspaceExists.Error())
 	case errors.Is(err, state.ErrNotDefaultKeyspace):
 		return status.Error(codes.PermissionDenied, err.Error())
-	case errors.Is(err, state.ErrMembersNotUpgraded), errors.Is(err, state.ErrKeyspaceMoving), errors.Is(err, state.ErrTooManyGroups):
+	case errors.Is(err, state.ErrFeatureLevelTooLow), errors.Is(err, state.ErrMembersNotUpgraded),
+		errors.Is(err, state.ErrKeyspaceMoving), errors.Is(err, state.ErrTooManyGroups):
 		return status.Error(codes.FailedPrecondition, err.Error())
 	case errors.Is(err, state.ErrMalformedCommand), errors.Is(err, state.ErrInvalidKeyspaceName), errors.Is(err, state.ErrGroupNotFound):
 		return status.Error(codes.InvalidArgument, err.Error())

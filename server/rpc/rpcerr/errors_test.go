@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/store/state"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -29,5 +30,12 @@ func TestErrorTexts(t *testing.T) {
 	}
 	if got := ToGRPC(errors.New("odd")); status.Code(got) != codes.Unknown {
 		t.Errorf("unknown: %v", got)
+	}
+}
+
+func TestLowFeatureLevelIsAFailedPrecondition(t *testing.T) {
+	err := fmt.Errorf("restoring a keyspace in place requires feature level 6: %w", state.ErrFeatureLevelTooLow)
+	if got := status.Convert(ToGRPC(err)); got.Code() != codes.FailedPrecondition || got.Message() != err.Error() {
+		t.Errorf("got %v", got)
 	}
 }

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"metastore.io/metastore/server/store/engine"
@@ -94,6 +95,13 @@ func (r *Registry) PollCheckpoints(now time.Time, interval time.Duration, limit 
 		}
 	}
 	return due
+}
+
+// HasCheckpoints reports whether any lease has a checkpoint. It may visit all leases.
+func (r *Registry) HasCheckpoints() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.leaseList, func(e *leaseEntry) bool { return e.RemainingTTLSeconds > 0 })
 }
 
 // FinishCheckpoints reports that the result of the last PollCheckpoints call was applied, or never will be. It

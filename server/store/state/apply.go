@@ -60,7 +60,7 @@ func (m *Machine) checkEntries(entries []Entry) error {
 			return fmt.Errorf("got entry %d, expected %d: %w", e.Index, next+uint64(i), ErrEntryOutOfOrder)
 		}
 		for _, c := range e.Commands {
-			if c.Kind < KindPut || c.Kind > maxCommandKind {
+			if !c.Kind.isKnown() {
 				return fmt.Errorf("entry %d: command kind %d: %w", e.Index, c.Kind, ErrUnknownCommand)
 			}
 		}
@@ -85,8 +85,8 @@ func countBatchableEntries(entries []Entry) int {
 		begins, ends := false, false
 		for j := range entries[i].Commands {
 			kind := entries[i].Commands[j].Kind
-			begins = begins || kind.mustStartNewBatch()
-			ends = ends || kind.changesAuth() || kind == KindReplicaAuth || kind == KindReplicaDiscard
+			begins = begins || kind.hasAny(startsBatch)
+			ends = ends || kind.hasAny(endsBatch|changesAuth)
 		}
 		if begins && i > 0 {
 			return i
@@ -96,15 +96,6 @@ func countBatchableEntries(entries []Entry) int {
 		}
 	}
 	return len(entries)
-}
-
-func (k CommandKind) mustStartNewBatch() bool {
-	switch k {
-	case KindImportFinish, KindKeyspaceSetSettings, KindKeyspaceChangeSettings, KindKeyspaceUndelete, KindKeyspacePlace,
-		KindReplicaDiscard, KindReplicaFinishLoad:
-		return true
-	}
-	return false
 }
 
 // batchState is the state of one batch of Raft entries, shared by the appliers of all keyspaces that the
@@ -362,101 +353,14 @@ func isCommandError(err error) bool {
 	return auth.IsCommandError(err)
 }
 
-// applyCommand applies one command. If isCommandError holds for the error, nothing was changed.
-func (a *applier) applyCommand(c Command) (proto.Message, error) {
-	if a == nil {
-		return nil, ErrKeyspaceNotFound
-	}
-	a.callerIdentity = c.Caller
-	if a.keyspace.id != DefaultKeyspace && a.keyspace.Info().FrozenForTargetID != 0 {
-		return nil, ErrKeyspaceMoving
-	}
-	if err := a.replication.checkCommand(c.Kind); err != nil {
-		return nil, err
-	}
-	switch c.Kind {
-	case KindPut:
-		return a.applyPut(c.Body)
-	case KindDeleteRange:
-		return a.applyDeleteRange(c.Body)
-	case KindTxn:
-		return a.applyTxn(c.Body)
-	case KindCompact:
-		return a.applyCompact(c.Body)
-	case KindLeaseGrant:
-		return a.applyLeaseGrant(c.Body)
-	case KindLeaseRevoke:
-		return a.applyLeaseRevoke(c.Body)
-	case KindLeaseExpire:
-		return a.applyLeaseExpire(c.Body)
-	case KindLeaseCheckpoint:
-		return a.applyLeaseCheckpoint(c.Body)
-	case KindAlarm:
-		return a.applyAlarm(c.Body)
-	case KindReplicationSet:
-		return a.applySetReplication(c.Body)
-	case KindReplicaChanges, KindReplicaAuth, KindReplicaDiscard, KindReplicaRows, KindReplicaFinishLoad:
-		return a.applyReplicaCommand(c)
-	case KindMemberPublish, KindMemberUpdate, KindClusterVersion, KindDowngrade, KindRaiseFeatureLevel,
-		KindKeyspaceCreate, KindKeyspaceSetSettings, KindKeyspaceChangeSettings, KindKeyspaceDelete, KindKeyspaceDeleteAtRev, KindImportRows, KindImportFinish,
-		KindKeyspaceSoftDelete, KindKeyspaceUndelete:
-		if a.keyspace.id != DefaultKeyspace {
-			return nil, ErrNotDefaultKeyspace
+// withDecoder adapts a function that decodes a command's body and has no result other than success.
+func withDecoder(apply func(*applier, *decoder) error) applyFunc {
+	return func(a *applier, body []byte) (proto.Message, error) {
+		if err := apply(a, &decoder{remaining: body}); err != nil {
+			return nil, err
 		}
-		return a.applyClusterCommand(c)
-	case KindGroupAdd, KindMemberLeave, KindKeyspacePlace, KindPlacementRemove,
-		KindKeyspaceMove, KindKeyspaceRestore, KindKeyspaceSwitch, KindKeyspaceFreeze, KindImportAbort,
-		KindPlacementSoftDelete, KindKeyspacePurge:
-		if a.keyspace.id != DefaultKeyspace {
-			return nil, ErrNotDefaultKeyspace
-		}
-		return a.applyGroupCommand(c)
+		return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 	}
-	return a.applyAuthCommand(c)
-}
-
-// applyClusterCommand applies commands that affect the whole cluster.
-func (a *applier) applyClusterCommand(c Command) (proto.Message, error) {
-	switch c.Kind {
-	case KindMemberPublish:
-		return a.applyMemberPublish(c.Body)
-	case KindMemberUpdate:
-		return a.applyMemberUpdate(c.Body)
-	case KindClusterVersion:
-		return a.applyClusterVersion(c.Body)
-	case KindDowngrade:
-		return a.applyDowngrade(c.Body)
-	case KindRaiseFeatureLevel:
-		return a.applyRaiseFeatureLevel(c.Body)
-	}
-	return a.applyKeyspaceCommand(c)
-}
-
-// applyGroupCommand applies commands that add Raft groups or that place, move and remove keyspaces in them.
-func (a *applier) applyGroupCommand(c Command) (proto.Message, error) {
-	switch c.Kind {
-	case KindGroupAdd:
-		return a.applyAddGroup(c.Body)
-	case KindMemberLeave:
-		return a.applyMemberLeave(c.Body)
-	case KindKeyspacePlace:
-		return a.placeKeyspace(c.Body)
-	case KindPlacementRemove:
-		return a.removePlacement(c.Body)
-	case KindKeyspaceMove:
-		return a.moveKeyspace(c.Body)
-	case KindKeyspaceRestore:
-		return a.restoreKeyspace(c.Body)
-	case KindKeyspaceSwitch:
-		return a.applyKeyspaceSwitch(c.Body)
-	case KindKeyspaceFreeze:
-		return a.freezeKeyspace(c.Body)
-	case KindPlacementSoftDelete:
-		return a.softDeletePlacement(c.Body)
-	case KindKeyspacePurge:
-		return a.purgeKeyspace(c.Body)
-	}
-	return a.abortImport(c.Body)
 }
 
 // decodeCommandBody unmarshals the protobuf request in a command. Protobuf ignores unknown fields, so members

@@ -1,8 +1,6 @@
 package state
 
 import (
-	"fmt"
-
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -10,58 +8,6 @@ import (
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/engine"
 )
-
-// changesAuth reports whether commands of this kind change users, roles or permissions.
-func (k CommandKind) changesAuth() bool {
-	return k >= KindAuthEnable && k <= KindRoleRevokePermission && k != KindAuthenticate || k == KindRoleReplacePermission
-}
-
-// AddsAuthData reports whether commands of this kind can increase the size of the stored users and roles.
-func (k CommandKind) AddsAuthData() bool {
-	switch k {
-	case KindUserAdd, KindUserChangePassword, KindUserGrantRole, KindRoleAdd, KindRoleGrantPermission, KindRoleReplacePermission:
-		return true
-	}
-	return false
-}
-
-// applyAuthCommand changes users or roles, or issues a token. Everything except issuing a token requires the root
-// role, which is checked before the body is decoded.
-func (a *applier) applyAuthCommand(c Command) (proto.Message, error) {
-	if c.Kind == KindAuthenticate {
-		return a.applyAuthenticate(c.Body)
-	}
-	if err := a.authState.CheckAdmin(a.callerIdentity); err != nil {
-		return nil, err
-	}
-	switch c.Kind {
-	case KindAuthEnable:
-		return a.applyAuthEnable(c.Body)
-	case KindAuthDisable:
-		return a.applyAuthDisable(c.Body)
-	case KindUserAdd:
-		return applyAuthChange(a, c.Body, &pb.AuthUserAddRequest{}, (*auth.State).AddUser, &pb.AuthUserAddResponse{Header: a.newResponseHeader()})
-	case KindUserDelete:
-		return a.applyUserDelete(c.Body)
-	case KindUserChangePassword:
-		return a.applyUserChangePassword(c.Body)
-	case KindUserGrantRole:
-		return applyAuthChange(a, c.Body, &pb.AuthUserGrantRoleRequest{}, (*auth.State).GrantRole, &pb.AuthUserGrantRoleResponse{Header: a.newResponseHeader()})
-	case KindUserRevokeRole:
-		return applyAuthChange(a, c.Body, &pb.AuthUserRevokeRoleRequest{}, (*auth.State).RevokeRole, &pb.AuthUserRevokeRoleResponse{Header: a.newResponseHeader()})
-	case KindRoleAdd:
-		return applyAuthChange(a, c.Body, &pb.AuthRoleAddRequest{}, (*auth.State).AddRole, &pb.AuthRoleAddResponse{Header: a.newResponseHeader()})
-	case KindRoleDelete:
-		return applyAuthChange(a, c.Body, &pb.AuthRoleDeleteRequest{}, (*auth.State).DeleteRole, &pb.AuthRoleDeleteResponse{Header: a.newResponseHeader()})
-	case KindRoleGrantPermission:
-		return applyAuthChange(a, c.Body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).GrantPermission, &pb.AuthRoleGrantPermissionResponse{Header: a.newResponseHeader()})
-	case KindRoleReplacePermission:
-		return applyAuthChange(a, c.Body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).ReplacePermission, &pb.AuthRoleGrantPermissionResponse{Header: a.newResponseHeader()})
-	case KindRoleRevokePermission:
-		return applyAuthChange(a, c.Body, &pb.AuthRoleRevokePermissionRequest{}, (*auth.State).RevokePermission, &pb.AuthRoleRevokePermissionResponse{Header: a.newResponseHeader()})
-	}
-	return nil, fmt.Errorf("command kind %d: %w", c.Kind, ErrUnknownCommand)
-}
 
 // applyAuthChange decodes body into r, applies it to the auth state, and returns resp on success.
 func applyAuthChange[R proto.Message](a *applier, body []byte, r R, change func(*auth.State, *engine.Batch, R) (*auth.State, error), resp proto.Message) (proto.Message, error) {
@@ -90,6 +36,46 @@ func (a *applier) applyAuthDisable(body []byte) (proto.Message, error) {
 		return s.Disable(b), nil
 	}
 	return applyAuthChange(a, body, &pb.AuthDisableRequest{}, disable, &pb.AuthDisableResponse{Header: a.newResponseHeader()})
+}
+
+func (a *applier) applyUserAdd(body []byte) (proto.Message, error) {
+	resp := &pb.AuthUserAddResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthUserAddRequest{}, (*auth.State).AddUser, resp)
+}
+
+func (a *applier) applyUserGrantRole(body []byte) (proto.Message, error) {
+	resp := &pb.AuthUserGrantRoleResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthUserGrantRoleRequest{}, (*auth.State).GrantRole, resp)
+}
+
+func (a *applier) applyUserRevokeRole(body []byte) (proto.Message, error) {
+	resp := &pb.AuthUserRevokeRoleResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthUserRevokeRoleRequest{}, (*auth.State).RevokeRole, resp)
+}
+
+func (a *applier) applyRoleAdd(body []byte) (proto.Message, error) {
+	resp := &pb.AuthRoleAddResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthRoleAddRequest{}, (*auth.State).AddRole, resp)
+}
+
+func (a *applier) applyRoleDelete(body []byte) (proto.Message, error) {
+	resp := &pb.AuthRoleDeleteResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthRoleDeleteRequest{}, (*auth.State).DeleteRole, resp)
+}
+
+func (a *applier) applyRoleGrantPermission(body []byte) (proto.Message, error) {
+	resp := &pb.AuthRoleGrantPermissionResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).GrantPermission, resp)
+}
+
+func (a *applier) applyRoleReplacePermission(body []byte) (proto.Message, error) {
+	resp := &pb.AuthRoleGrantPermissionResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthRoleGrantPermissionRequest{}, (*auth.State).ReplacePermission, resp)
+}
+
+func (a *applier) applyRoleRevokePermission(body []byte) (proto.Message, error) {
+	resp := &pb.AuthRoleRevokePermissionResponse{Header: a.newResponseHeader()}
+	return applyAuthChange(a, body, &pb.AuthRoleRevokePermissionRequest{}, (*auth.State).RevokePermission, resp)
 }
 
 // applyUserDelete deletes a user and invalidates the user's tokens.

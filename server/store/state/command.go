@@ -15,7 +15,7 @@ import (
 )
 
 // CommandKind identifies a command and the encoding of its body. The values are stored in the Raft log and must not
-// change.
+// change. Every kind has a row in commandSpecs.
 type CommandKind uint8
 
 // Unless noted otherwise, the body of a command is the marshaled etcd request of the same name.
@@ -61,18 +61,16 @@ const (
 	// KindRaiseFeatureLevel raises the cluster's feature level; see NewRaiseFeatureLevelCommand.
 	KindRaiseFeatureLevel CommandKind = 25
 	// KindRoleReplacePermission carries an AuthRoleGrantPermissionRequest and replaces all of the role's
-	// permissions for the same range. It requires FeatureLevelReplacePermission.
+	// permissions for the same range.
 	KindRoleReplacePermission CommandKind = 26
 
-	// The next five kinds require FeatureLevelKeyspaces. The constructor named next to each kind documents
-	// the encoding of its body.
+	// The constructor named next to each of the remaining kinds documents the encoding of its body.
 	KindKeyspaceCreate      CommandKind = 27 // see NewCreateKeyspaceCommand
 	KindKeyspaceSetSettings CommandKind = 28 // see NewSetSettingsCommand
 	KindKeyspaceDelete      CommandKind = 29 // see NewDeleteKeyspaceCommand
 	KindImportRows          CommandKind = 30 // see NewImportRowsCommand
 	KindImportFinish        CommandKind = 31 // see NewFinishImportCommand
 
-	// Commands for multiple Raft groups require FeatureLevelRaftGroups.
 	KindGroupAdd        CommandKind = 32 // see NewAddGroupCommand
 	KindMemberLeave     CommandKind = 33 // see NewMemberLeaveCommand
 	KindKeyspacePlace   CommandKind = 34 // see NewPlaceKeyspaceCommand
@@ -82,31 +80,24 @@ const (
 	KindKeyspaceFreeze  CommandKind = 38 // see NewFreezeKeyspaceCommand
 	KindImportAbort     CommandKind = 39 // see NewAbortImportCommand
 
-	// KindKeyspaceChangeSettings requires FeatureLevelPartialSettings.
 	KindKeyspaceChangeSettings CommandKind = 40 // see NewChangeSettingsCommand
 
-	// The next two kinds require FeatureLevelHostedControlPlanes.
 	KindKeyspaceRestore     CommandKind = 41 // see NewRestoreKeyspaceCommand
 	KindKeyspaceDeleteAtRev CommandKind = 42 // see NewDeleteKeyspaceAtRevCommand
 
-	// The next four kinds require FeatureLevelSoftDelete.
 	KindKeyspaceSoftDelete  CommandKind = 43 // see NewSoftDeleteKeyspaceCommand
 	KindKeyspaceUndelete    CommandKind = 44 // see NewUndeleteKeyspaceCommand
 	KindPlacementSoftDelete CommandKind = 45 // see NewSoftDeletePlacementCommand
 	KindKeyspacePurge       CommandKind = 46 // see NewPurgeKeyspaceCommand
 
-	// KindLeaseCheckpoint requires FeatureLevelLeaseCheckpoints.
 	KindLeaseCheckpoint CommandKind = 47 // see NewLeaseCheckpointCommand
 
-	// The remaining kinds require FeatureLevelReplicas.
 	KindReplicationSet    CommandKind = 48 // see NewSetReplicationCommand
 	KindReplicaChanges    CommandKind = 49 // see NewReplicaChangesCommand
 	KindReplicaAuth       CommandKind = 50 // see NewReplicaAuthCommand
 	KindReplicaDiscard    CommandKind = 51 // see NewReplicaDiscardCommand
 	KindReplicaRows       CommandKind = 52 // see NewReplicaRowsCommand
 	KindReplicaFinishLoad CommandKind = 53 // see NewReplicaFinishLoadCommand
-
-	maxCommandKind = KindReplicaFinishLoad
 )
 
 // Command is one request to the state machine.

@@ -16,7 +16,8 @@
 // Keyspace has its own key store (package mvcc), leases (package lease), users (package auth) and alarms. The
 // catalog of the first Raft group lists all keyspaces of the cluster and the group that each is placed in. A
 // keyspace can be imported, moved to another group, restored in place, soft-deleted and replicated; the file for each of
-// these operations describes its sequence of commands.
+// these operations describes its sequence of commands. The table commandSpecs holds the feature level, the checks and
+// the apply function of each kind of command.
 //
 // # Concurrency
 //

@@ -88,9 +88,6 @@ func (d *decoder) readGroupInfo(id uint64) GroupInfo {
 }
 
 func (a *applier) applyAddGroup(body []byte) (proto.Message, error) {
-	if err := a.authState.CheckAdmin(a.callerIdentity); err != nil {
-		return nil, err
-	}
 	d := decoder{remaining: body}
 	i := GroupInfo{ID: GroupID(d.readUint32())}
 	if err := d.checkCommandFullyRead(); err != nil {

@@ -3,7 +3,6 @@ package state
 import (
 	"fmt"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -33,49 +32,23 @@ func NewDeleteKeyspaceCommand(id KeyspaceID) Command {
 // KeyspacePrefix returns the key prefix of a non-default keyspace's rows.
 func KeyspacePrefix(id KeyspaceID) engine.KeyPrefix { return keyspaceRowPrefix(0, id) }
 
-// applyKeyspaceCommand applies a command that creates, changes, imports or deletes a keyspace. The user who
-// issued it needs the root role in the default keyspace.
-func (a *applier) applyKeyspaceCommand(c Command) (proto.Message, error) {
-	if err := a.authState.CheckAdmin(a.callerIdentity); err != nil {
-		return nil, err
-	}
-	d := decoder{remaining: c.Body}
-	var err error
-	switch c.Kind {
-	case KindKeyspaceCreate:
-		err = a.createKeyspace(&d)
-	case KindKeyspaceSetSettings:
-		return a.applySettingsReplacement(&d)
-	case KindKeyspaceChangeSettings:
-		err = a.applySettingsChange(&d)
-	case KindKeyspaceUndelete:
-		err = a.undeleteKeyspace(&d)
-	default:
-		id := KeyspaceID(d.readUint32())
-		k := a.machine.keyspacesByID[id]
+// withKeyspace adapts a function for a command whose body starts with the ID of an existing keyspace. If the body is
+// too short for an ID, the keyspace is nil and the decoder has failed.
+func withKeyspace(apply func(*applier, *Keyspace, *decoder) error) applyFunc {
+	return withDecoder(func(a *applier, d *decoder) error {
+		k := a.machine.keyspacesByID[KeyspaceID(d.readUint32())]
 		if k == nil && d.err == nil {
-			return nil, ErrKeyspaceNotFound
+			return ErrKeyspaceNotFound
 		}
-		switch c.Kind {
-		case KindImportRows:
-			err = a.importRows(k, &d)
-		case KindImportFinish:
-			err = a.finishImport(k, &d)
-		case KindKeyspaceDeleteAtRev:
-			err = a.deleteKeyspaceAtRev(k, &d)
-		case KindKeyspaceSoftDelete:
-			err = a.softDeleteKeyspace(k, &d)
-		default:
-			err = a.deleteKeyspace(k, &d)
-		}
-	}
-	if err != nil {
+		return apply(a, k, d)
+	})
+}
+
+func (a *applier) applyKeyspaceCreate(body []byte) (proto.Message, error) {
+	if err := a.createKeyspace(&decoder{remaining: body}); err != nil {
 		return nil, err
 	}
-	if c.Kind == KindKeyspaceCreate {
-		return wrapperspb.UInt32(uint32(a.machine.lastKeyspaceID)), nil
-	}
-	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
+	return wrapperspb.UInt32(uint32(a.machine.lastKeyspaceID)), nil
 }
 
 // CreatedKeyspaceID returns the new keyspace's ID from the result of NewCreateKeyspaceCommand.

@@ -61,6 +61,8 @@ var (
 	// ErrMembersNotUpgraded is wrapped by an error that lists the members which do not support a newer feature
 	// level.
 	ErrMembersNotUpgraded = errors.New("not all members have been upgraded")
+	// ErrFeatureLevelTooLow is wrapped by the error that refuses to propose a command above the cluster's level.
+	ErrFeatureLevelTooLow = errors.New("upgrade all members, then run: metastore upgrade finish")
 	// ErrUnsupportedFeatureLevel means that the stored state has a feature level that this version does not support.
 	ErrUnsupportedFeatureLevel = errors.New("the cluster uses features that this version does not support")
 )
@@ -101,6 +103,20 @@ func decodeRaiseFeatureLevel(data []byte) (to FeatureLevel, members []uint64, er
 }
 
 func (c *cluster) featureLevel() FeatureLevel { return max(c.storedFeatureLevel, FeatureLevelInitial) }
+
+// impliedFeatureLevel returns a feature level that the cluster must have reached, given the rows of a keyspace. Only
+// the first Raft group stores the level, and this member's copy of that group can be behind the keyspace's group: while
+// it catches up, or permanently after a forced new cluster. Leases and replicas must keep working nevertheless.
+func (m *Machine) impliedFeatureLevel(id KeyspaceID) FeatureLevel {
+	switch k := m.KeyspaceByID(id); {
+	case k == nil || !k.HasKeyStore():
+	case k.Replication().Version > 0:
+		return FeatureLevelReplicas
+	case k.Leases().HasCheckpoints():
+		return FeatureLevelLeaseCheckpoints
+	}
+	return FeatureLevelInitial
+}
 
 func (c *cluster) withFeatureLevel(to FeatureLevel) *cluster {
 	next := *c

@@ -122,29 +122,14 @@ func readMessages[T any, M interface {
 	return all
 }
 
-func (a *applier) applyReplicaCommand(c Command) (proto.Message, error) {
-	d := &decoder{remaining: c.Body}
-	needsLoad := c.Kind == KindReplicaRows || c.Kind == KindReplicaFinishLoad
-	if r, session := a.replication, d.readUint64(); session == 0 || session != r.Session || !r.IsReplica() || needsLoad && r.Phase != PhaseLoading {
-		return nil, ErrStaleReplication
-	}
-	var err error
-	switch c.Kind {
-	case KindReplicaDiscard:
-		err = a.discardReplicaRows(d)
-	case KindReplicaRows:
-		err = a.loadReplicaRows(d)
-	case KindReplicaFinishLoad:
-		err = a.finishReplicaLoad()
-	case KindReplicaAuth:
-		err = a.replaceAuth(d)
-	default:
-		err = a.applyReplicaChanges(d)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
+// inReplicaSession adapts a function for a command whose body starts with the replica's current session.
+func inReplicaSession(apply func(*applier, *decoder) error) applyFunc {
+	return withDecoder(func(a *applier, d *decoder) error {
+		if r, session := a.replication, d.readUint64(); session == 0 || session != r.Session || !r.IsReplica() {
+			return ErrStaleReplication
+		}
+		return apply(a, d)
+	})
 }
 
 func (a *applier) discardReplicaRows(d *decoder) error {
@@ -178,6 +163,9 @@ func (a *applier) ensureReplicaImporter() (err error) {
 }
 
 func (a *applier) loadReplicaRows(d *decoder) error {
+	if a.replication.Phase != PhaseLoading {
+		return ErrStaleReplication
+	}
 	rows := d.readRows()
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
@@ -193,7 +181,10 @@ func (a *applier) loadReplicaRows(d *decoder) error {
 	return nil
 }
 
-func (a *applier) finishReplicaLoad() error {
+func (a *applier) finishReplicaLoad(*decoder) error {
+	if a.replication.Phase != PhaseLoading {
+		return ErrStaleReplication
+	}
 	if err := a.ensureReplicaImporter(); err != nil {
 		return err
 	}

@@ -132,11 +132,6 @@ func (k *Keyspace) Replication() *Replication {
 	return neverReplicated
 }
 
-// ChangesKeysOrLeases reports whether commands of this kind change keys, their history or leases.
-func (k CommandKind) ChangesKeysOrLeases() bool {
-	return k <= KindLeaseRevoke || k == KindLeaseExpire || k == KindLeaseCheckpoint
-}
-
 // CheckWritable returns the reason why the keyspace is not writable, or nil.
 func (r *Replication) CheckWritable() error {
 	switch {
@@ -146,14 +141,6 @@ func (r *Replication) CheckWritable() error {
 		return ErrFenced
 	}
 	return nil
-}
-
-// checkCommand rejects the changes that a replica or a fenced keyspace must not make on its own.
-func (r *Replication) checkCommand(k CommandKind) error {
-	if r.IsWritable() || !k.ChangesKeysOrLeases() && !k.changesAuth() {
-		return nil
-	}
-	return r.CheckWritable()
 }
 
 // NewSetReplicationCommand returns the command that replaces a keyspace's Replication, if its Version is still

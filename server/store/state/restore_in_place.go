@@ -30,9 +30,6 @@ func (m *Machine) IsRestoreTarget(k *Keyspace) bool {
 }
 
 func (a *applier) restoreKeyspace(body []byte) (proto.Message, error) {
-	if err := a.authState.CheckAdmin(a.callerIdentity); err != nil {
-		return nil, err
-	}
 	d := decoder{remaining: body}
 	source := a.machine.keyspacesByID[KeyspaceID(d.readUint32())]
 	if err := d.checkCommandFullyRead(); err != nil {

@@ -142,7 +142,8 @@ func NewSetSettingsCommand(name string, s KeyspaceSettings) Command {
 	return Command{Kind: KindKeyspaceSetSettings, Body: appendSettings(appendString(nil, name), s)}
 }
 
-func (a *applier) applySettingsReplacement(d *decoder) (proto.Message, error) {
+func (a *applier) applySettingsReplacement(body []byte) (proto.Message, error) {
+	d := decoder{remaining: body}
 	name, s := string(d.readBytes()), d.readKeyspaceSettings()
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
