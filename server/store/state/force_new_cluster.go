@@ -108,14 +108,16 @@ func (m *Machine) commandsForMissedPlacements(o *Machine) (commands []Command) {
 // command for this, so it writes the catalog row directly. It cannot simply undelete and delete the keyspace
 // again, because another keyspace may have taken the name.
 func (m *Machine) restartSoftDeleteRetention(k *Keyspace, now time.Time) error {
-	i := *k.Info()
-	i.DeletedAtUnixMillis = max(i.DeletedAtUnixMillis, now.UnixMilli())
+	i, err := k.Info().transition(keyspaceChange{event: eventRestartRetention, deletedAtUnixMillis: now.UnixMilli()})
+	if err != nil {
+		return err
+	}
 	b := engine.NewBatch()
-	putKeyspaceInfo(b, m.keyPrefix, &i)
+	putKeyspaceInfo(b, m.keyPrefix, i)
 	if err := m.engine.Apply(b); err != nil {
 		return fmt.Errorf("extend the retention of soft-deleted keyspace %q: %w", i.Name, err)
 	}
-	k.catalogEntry.Store(&i)
+	k.catalogEntry.Store(i)
 	return nil
 }
 

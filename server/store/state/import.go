@@ -128,18 +128,17 @@ func (a *applier) finishImport(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if i := *k.Info(); i.Group != 0 && i.Importing && i.ReplacesID == 0 {
+	i, err := k.Info().transition(keyspaceChange{event: eventFinishImport})
+	if err != nil {
+		return err
+	}
+	if i.Group != 0 {
 		// Another Raft group stores the keyspace and has already finished the import, so only the catalog
 		// entry is updated here.
-		i.Importing = false
-		putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
-		k.catalogEntry.Store(&i)
+		a.setCatalogEntry(k, i)
 		return nil
 	}
 	imp := a.machine.importersByKeyspace[k.id]
-	if imp == nil {
-		return ErrKeyspaceExists
-	}
 	if slices.Contains(a.importedKeyspaceIDs, k.id) {
 		return fmt.Errorf("%w: one entry cannot both import rows and finish the import", ErrMalformedCommand)
 	}
@@ -151,11 +150,8 @@ func (a *applier) finishImport(k *Keyspace, d *decoder) error {
 	if err != nil {
 		return corruptionToMalformedCommand(err)
 	}
-	i := *k.Info()
-	i.Importing = false
-	opened.catalogEntry.Store(&i)
 	opened.accountedRowBytes = k.accountedRowBytes
-	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
+	a.setCatalogEntry(opened, i)
 	delete(a.machine.importersByKeyspace, k.id)
 	a.machine.keyspacesByID[k.id] = opened
 	a.createdKeyspaces = append(a.createdKeyspaces, opened)

@@ -121,7 +121,7 @@ func (a *applier) deleteKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if k.Info().ReplacesID != 0 { // the keyspace is the obsolete source of a completed move or restore
+	if k.Stage().IsDuplicate() {
 		return ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)

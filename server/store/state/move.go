@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -106,22 +107,30 @@ func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if source == nil || source.Info().ReplacesID != 0 {
-		return nil, ErrKeyspaceNotFound
+	if err := a.checkReplaceable(source); err != nil {
+		return nil, err
 	}
-	from := source.Info()
 	switch {
-	case from.Importing || a.findReplacementKeyspace(source.id) != nil:
-		return nil, ErrKeyspaceMoving
 	case to == FirstGroup:
 		to = 0
 	case !a.cluster.hasGroup(to):
 		return nil, ErrGroupNotFound
 	}
-	if to == from.Group {
+	if to == source.Info().Group {
 		return nil, ErrKeyspaceExists
 	}
 	return a.addReplacementKeyspace(source, to)
+}
+
+// checkReplaceable returns the reason why no move or restore of source can start, or nil.
+func (a *applier) checkReplaceable(source *Keyspace) error {
+	switch {
+	case source == nil || source.Stage().IsDuplicate():
+		return ErrKeyspaceNotFound
+	case source.Stage().IsFilling() || a.findReplacementKeyspace(source.id) != nil:
+		return ErrKeyspaceMoving
+	}
+	return nil
 }
 
 // addReplacementKeyspace creates the target keyspace of a move or restore, which will replace source.
@@ -150,34 +159,33 @@ func (a *applier) applyKeyspaceSwitch(body []byte) (proto.Message, error) {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if k == nil || k.Info().ReplacesID == 0 || a.machine.importersByKeyspace[k.id] != nil {
+	if k == nil {
 		return nil, ErrKeyspaceNotFound
 	}
-	i := *k.Info()
-	source := a.machine.keyspacesByID[i.ReplacesID]
+	i, err := k.Info().transition(keyspaceChange{event: eventTakeOver})
+	if err != nil {
+		return nil, err
+	}
+	source := a.machine.keyspacesByID[k.Info().ReplacesID]
 	if source == nil {
 		return nil, ErrKeyspaceNotFound
 	}
-	sourceInfo := source.Info()
-	i.Settings, i.Importing, i.ReplacesID, i.RaftTermOffset = sourceInfo.Settings, false, 0, base
-	if i.OriginalID = sourceInfo.OriginalID; i.OriginalID == 0 {
-		i.OriginalID = source.id
+	replaced, err := source.Info().transition(keyspaceChange{event: eventSupersede})
+	if err != nil {
+		return nil, err
 	}
-	k.catalogEntry.Store(&i)
-	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
+	i.Settings, i.OriginalID, i.RaftTermOffset = replaced.Settings, cmp.Or(replaced.OriginalID, source.id), base
+	a.setCatalogEntry(k, i)
 	a.createdKeyspaces = append(a.createdKeyspaces, k) // makes the target keyspace visible under its name when the batch is published
-	if sourceInfo.Group != 0 {
+	if replaced.Group != 0 {
 		a.dropKeyspace(source)
 	} else {
 		// The source keyspace is stored in this Raft group. Keep its rows until all members have had time to
 		// learn that the target keyspace has replaced it.
-		replaced := *sourceInfo
-		replaced.ReplacesID = source.id
 		// Make the target keyspace visible to readers before marking the source keyspace as replaced, so that
 		// KeyspaceByOriginalID always finds one of the two.
 		a.machine.catalog.put(k)
-		source.catalogEntry.Store(&replaced)
-		putKeyspaceInfo(a.engineBatch, a.keyPrefix, &replaced)
+		a.setCatalogEntry(source, replaced)
 	}
 	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
@@ -188,21 +196,21 @@ func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if k == nil || !k.IsServable() {
+	if k == nil {
 		return nil, ErrKeyspaceNotFound
 	}
-	i := *k.Info()
-	if i.FrozenForTargetID != 0 && i.FrozenForTargetID != target {
-		return nil, ErrKeyspaceMoving
+	change := keyspaceChange{event: eventUnfreeze, targetID: target}
+	if on {
+		change.event = eventFreeze
 	}
-	if i.FrozenForTargetID = 0; on {
-		i.FrozenForTargetID = target
+	i, err := k.Info().transition(change)
+	if err != nil {
+		return nil, err
 	}
-	k.catalogEntry.Store(&i)
+	a.setCatalogEntry(k, i)
 	// Notify the leader of the catalog change, because it must make the keyspace writable again if the move
 	// was aborted.
 	a.machine.catalog.changeCount.Add(1)
-	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
 
@@ -212,7 +220,7 @@ func (a *applier) abortImport(body []byte) (proto.Message, error) {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if k == nil || !k.Info().Importing && k.Info().ReplacesID == 0 {
+	if k == nil || !k.Stage().IsProvisional() {
 		return nil, ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)

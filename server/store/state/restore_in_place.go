@@ -35,11 +35,8 @@ func (a *applier) restoreKeyspace(body []byte) (proto.Message, error) {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if source == nil || source.Info().ReplacesID != 0 {
-		return nil, ErrKeyspaceNotFound
-	}
-	if source.Info().Importing || a.findReplacementKeyspace(source.id) != nil {
-		return nil, ErrKeyspaceMoving
+	if err := a.checkReplaceable(source); err != nil {
+		return nil, err
 	}
 	return a.addReplacementKeyspace(source, source.Info().Group)
 }

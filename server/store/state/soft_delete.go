@@ -124,11 +124,11 @@ func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if k.Info().ReplacesID != 0 { // the keyspace is the obsolete source of a completed move or restore
+	if k.Stage().IsDuplicate() {
 		return ErrKeyspaceNotFound
 	}
 	a.recordDeletedKeyspace(k, rev)
-	if k.Info().Importing { // no client has used the keyspace yet, so it can be deleted permanently
+	if k.Stage() == StageImporting { // no client has used the keyspace yet, so it can be deleted permanently
 		a.dropKeyspace(k)
 		return nil
 	}
@@ -137,8 +137,7 @@ func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 	if target := a.findReplacementKeyspace(k.id); target != nil {
 		a.dropKeyspace(target)
 	}
-	a.markKeyspaceSoftDeleted(k, deletedAt)
-	return nil
+	return a.markKeyspaceSoftDeleted(k, deletedAt)
 }
 
 func (a *applier) softDeletePlacement(body []byte) (proto.Message, error) {
@@ -155,26 +154,30 @@ func (a *applier) softDeletePlacement(body []byte) (proto.Message, error) {
 		// undeleted since.
 		return nil, ErrStalePlacement
 	}
-	if k := a.machine.keyspacesByID[id]; k != nil && a.machine.importersByKeyspace[id] == nil {
-		a.markKeyspaceSoftDeleted(k, deletedAt)
+	if k := a.machine.keyspacesByID[id]; k != nil && !k.Stage().IsProvisional() {
+		if err := a.markKeyspaceSoftDeleted(k, deletedAt); err != nil {
+			return nil, err
+		}
 	}
 	a.raiseMinPlacementIndex(at)
 	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
 
 // markKeyspaceSoftDeleted hides a keyspace from readers but keeps all its data.
-func (a *applier) markKeyspaceSoftDeleted(k *Keyspace, deletedAt int64) {
-	i := *k.Info()
-	i.DeletedAtUnixMillis, i.FrozenForTargetID = max(deletedAt, 1), 0
-	k.catalogEntry.Store(&i)
+func (a *applier) markKeyspaceSoftDeleted(k *Keyspace, deletedAt int64) error {
+	i, err := k.Info().transition(keyspaceChange{event: eventSoftDelete, deletedAtUnixMillis: deletedAt})
+	if err != nil {
+		return err
+	}
+	a.setCatalogEntry(k, i)
 	k.softDeleteIndex = a.entryIndex
 	if k.leases != nil {
 		k.leases.Demote() // stop the lease timers; after an undelete, they restart as on a new leader
 	}
 	delete(a.machine.keyspacesByID, k.id)
 	a.machine.softDeletedByID[k.id] = k
-	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 	a.softDeletedKeyspaces = append(a.softDeletedKeyspaces, k)
+	return nil
 }
 
 func (a *applier) undeleteKeyspace(d *decoder) error {
@@ -232,8 +235,11 @@ func (a *applier) markKeyspaceUndeleted(k *Keyspace, name string) error {
 	if k.softDeleteIndex == a.entryIndex {
 		return ErrKeyspaceMoving
 	}
-	i := *k.Info()
-	i.Name, i.DeletedAtUnixMillis = name, 0
+	i, err := k.Info().transition(keyspaceChange{event: eventUndelete})
+	if err != nil {
+		return err
+	}
+	i.Name = name
 	// Create a new Keyspace instead of reusing k, because other goroutines may already have seen k as
 	// deleted.
 	undeleted := &Keyspace{
@@ -242,13 +248,12 @@ func (a *applier) markKeyspaceUndeleted(k *Keyspace, name string) error {
 	}
 	undeleted.kv.Store(k.KV())
 	undeleted.metadata.Store(k.metadata.Load())
-	undeleted.catalogEntry.Store(&i)
+	a.setCatalogEntry(undeleted, i)
 	if undeleted.KV() != nil && !undeleted.KV().BackgroundWorkDone() {
 		a.machine.queueBackgroundWork(undeleted)
 	}
 	delete(a.machine.softDeletedByID, k.id)
 	a.machine.keyspacesByID[k.id] = undeleted
-	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 	a.createdKeyspaces = append(a.createdKeyspaces, undeleted)
 	return nil
 }
