@@ -41,18 +41,17 @@ type groupSyncState struct {
 	// leavingMemberID.
 	pendingReadChs  []<-chan error
 	leavingMemberID uint64
-	// moveTimeByKeyspace records when the leader noticed that a keyspace had moved to another group. The old
-	// copy is kept for movedKeyspaceRetentionPeriod, so that all members learn of the move before its rows
-	// are removed.
-	moveTimeByKeyspace map[state.KeyspaceID]time.Time
+	// delayedSinceByKeyspace records when the leader first found that a keyspace needs a delayed step.
+	delayedSinceByKeyspace map[state.KeyspaceID]time.Time
 	// leaderTransferAttempts counts this member's attempts to transfer leadership, and nextLeaderTransferTick
 	// is the tick of the next attempt.
 	leaderTransferAttempts int
 	nextLeaderTransferTick uint64
 }
 
-// movedKeyspaceRetentionPeriod is how long the source group keeps a keyspace after a move.
-const movedKeyspaceRetentionPeriod = 10 * time.Second
+// keyspaceCleanupDelay is how long a leader waits before it takes a delayed step. In that time, all members learn of
+// a move before the rows of its source are removed, and a deletion that has frozen a keyspace is committed.
+const keyspaceCleanupDelay = 10 * time.Second
 
 // catalogVersions is a comparable value that changes whenever the cluster's keyspace catalog or one Raft
 // group's own keyspace list changes.
@@ -67,7 +66,7 @@ type catalogVersions struct {
 func (d *Driver) syncWithFirstGroup() {
 	f := &d.groupSync
 	if !d.raftGroup.Status().IsLeader() {
-		f.lastSyncedVersions, f.moveTimeByKeyspace = catalogVersions{}, nil
+		f.lastSyncedVersions, f.delayedSinceByKeyspace = catalogVersions{}, nil
 		return
 	}
 	if f.proposalWaiter != nil {
@@ -205,85 +204,39 @@ func (d *Driver) syncKeyspaces() (err error) {
 	if d.groupSync.lastSyncedVersions == versions {
 		return nil
 	}
-	c, found := d.nextKeyspaceCleanupCommand(catalog, local)
-	if !found && !d.isFirstGroup() {
-		c, found = nextCatalogSyncCommand(catalog, local)
-	}
-	if found {
+	isUnsettled := func(k *state.Keyspace) bool { return k.Stage() != state.StageLive && k.Stage() != state.StageImporting }
+	if c, found := d.nextKeyspaceCommand(catalog, local); found {
 		d.groupSync.proposalWaiter, err = d.raftGroup.Proposals.Add(c)
-	} else if catalogIndex >= local.MinPlacementIndex() && !slices.ContainsFunc(local.Keyspaces(), func(k *state.Keyspace) bool { return k.Info().ReplacesID != 0 || k.Info().FrozenForTargetID != 0 }) {
+	} else if catalogIndex >= local.MinPlacementIndex() && !slices.ContainsFunc(local.Keyspaces(), isUnsettled) {
 		d.groupSync.lastSyncedVersions = versions
 	}
 	return err
 }
 
-// nextKeyspaceCleanupCommand returns the next command that cleans up after a finished or abandoned keyspace
-// move, or that unfreezes a keyspace whose deletion was started but never committed.
-func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c state.Command, found bool) {
-	pending := map[state.KeyspaceID]time.Time{}
-	for _, k := range local.Keyspaces() {
-		i := k.Info()
-		// movedAway is true for the old copy that a keyspace leaves behind when it moves out of the first
-		// Raft group. Such a copy is marked by a ReplacesID equal to its own ID.
-		movedAway := i.ReplacesID == i.ID
-		// A keyspace is frozen (made read-only) before it is soft-deleted, which sets FrozenForTargetID to
-		// its own ID. If such a keyspace is still in the cluster's catalog, the deletion was not committed.
-		deletionAborted := i.FrozenForTargetID == i.ID && catalog.KeyspaceByID(i.ID) != nil
-		switch {
-		case movedAway || deletionAborted || i.FrozenForTargetID != 0 && catalog.IsPermanentlyDeleted(i.ID):
-			seen, known := d.groupSync.moveTimeByKeyspace[i.ID]
+// nextKeyspaceCommand returns the command of the most urgent step that is due for any of this group's keyspaces.
+func (d *Driver) nextKeyspaceCommand(catalog, local *state.Machine) (c state.Command, found bool) {
+	all := local.Keyspaces()
+	if !d.isFirstGroup() {
+		isElsewhere := func(k *state.Keyspace) bool { return k.Info().Group != local.Group() }
+		all = slices.Concat(all, local.SoftDeletedKeyspaces(), slices.DeleteFunc(catalog.Keyspaces(), isElsewhere))
+	}
+	first, now, delayedSince := stepNone, d.cfg.Runtime.Now(), map[state.KeyspaceID]time.Time{}
+	for _, k := range all {
+		o := observeAsLeader(catalog, local, &d.cfg.Groups.moveTracker, k.ID())
+		step, delayed := nextStep(o.keyspaceFacts)
+		if delayed {
+			since, known := d.groupSync.delayedSinceByKeyspace[o.id]
 			if !known {
-				seen = d.cfg.Runtime.Now()
+				since = now
 			}
-			if d.cfg.Runtime.Now().Sub(seen) < movedKeyspaceRetentionPeriod {
-				pending[i.ID] = seen
+			if delayedSince[o.id] = since; now.Sub(since) < keyspaceCleanupDelay {
 				continue
 			}
-			if movedAway {
-				return state.NewAbortImportCommand(i.ID), true
-			}
-			if deletionAborted {
-				return state.NewFreezeKeyspaceCommand(i.ID, i.ID, false), true
-			}
-			return state.NewRemovePlacementCommand(catalog.CatalogAppliedIndex(), i.ID), true
-		case d.isFirstGroup() && i.ReplacesID != 0 && !d.cfg.Groups.moveTracker.isActive(i.ReplacesID) && !catalog.IsRestoreTarget(k):
-			// Abort the keyspace move, because the member that was running it has stopped.
-			return state.NewAbortImportCommand(i.ID), true
-		case i.FrozenForTargetID != 0 && (catalog.IsPermanentlyDeleted(i.FrozenForTargetID) || i.FrozenForTargetID != i.ID && catalog.SoftDeletedKeyspaceByID(i.FrozenForTargetID) != nil):
-			// Make the keyspace writable again, because the move that froze it can no longer complete: the
-			// move's target was deleted, or was soft-deleted when a new cluster was forced (see
-			// state.Machine.ReconcileGroups). This does not apply to a keyspace that was frozen for its own
-			// deletion, whose FrozenForTargetID is its own ID.
-			return state.NewFreezeKeyspaceCommand(i.ID, i.FrozenForTargetID, false), true
+		}
+		if step < first {
+			first, c = step, o.command(step)
 		}
 	}
-	d.groupSync.moveTimeByKeyspace = pending
-	return c, false
-}
-
-func nextCatalogSyncCommand(catalog, local *state.Machine) (c state.Command, found bool) {
-	// Read the applied index before the keyspaces, so that they are at least as recent as that index.
-	catalogIndex, _ := catalog.AppliedIndexAndTerm()
-	for _, k := range catalog.Keyspaces() {
-		at := max(catalogIndex, k.UndeleteIndex())
-		if i := k.Info(); i.Group == local.Group() && local.KeyspaceByID(i.ID) == nil && at >= local.MinPlacementIndex() {
-			return state.NewPlaceKeyspaceCommand(at, i), true
-		}
-	}
-	for _, k := range local.Keyspaces() {
-		if catalog.IsPermanentlyDeleted(k.ID()) && k.Info().FrozenForTargetID == 0 {
-			return state.NewRemovePlacementCommand(catalog.CatalogAppliedIndex(), k.ID()), true
-		}
-		if retired := catalog.SoftDeletedKeyspaceByID(k.ID()); retired != nil {
-			if at := max(catalogIndex, retired.SoftDeleteIndex()); at >= local.MinPlacementIndex() {
-				return state.NewSoftDeletePlacementCommand(at, retired.Info()), true
-			}
-		}
-	}
-	for _, k := range local.SoftDeletedKeyspaces() {
-		if catalog.IsPermanentlyDeleted(k.ID()) {
-			return state.NewRemovePlacementCommand(catalog.CatalogAppliedIndex(), k.ID()), true
-		}
-	}
-	return c, false
+	d.groupSync.delayedSinceByKeyspace = delayedSince
+	return c, first != stepNone
 }

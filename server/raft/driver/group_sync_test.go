@@ -35,7 +35,7 @@ func TestSourceUnfreezesWhenTargetIsSoftDeleted(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	catalog := d.Machine()
 	applyNext(t, catalog, state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2),
-		state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false), state.NewCreateKeyspaceInGroupCommand(2, "target", state.KeyspaceSettings{}, false))
+		state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false), state.NewCreateKeyspaceCommand("target", state.KeyspaceSettings{}, false))
 	other, err := newGroupDriver(t, d, catalog.AdditionalGroups()[0])
 	if err != nil {
 		t.Fatal(err)
@@ -44,18 +44,18 @@ func TestSourceUnfreezesWhenTargetIsSoftDeleted(t *testing.T) {
 	one, target := catalog.KeyspaceByName("one"), catalog.KeyspaceByName("target").ID()
 	applyNext(t, other.Machine(), state.NewPlaceKeyspaceCommand(seen, one.Info()))
 	applyNext(t, other.Machine(), state.NewFreezeKeyspaceCommand(one.ID(), target, true))
-	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); found {
+	if c, found := other.nextKeyspaceCommand(catalog, other.Machine()); found {
 		t.Errorf("the leader proposes %v during the move", c.Kind)
 	}
 	applyNext(t, catalog, state.NewSoftDeleteKeyspaceCommand(target, 1, time.Now()))
-	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); !found || c.Kind != state.KindKeyspaceFreeze {
+	if c, found := other.nextKeyspaceCommand(catalog, other.Machine()); !found || c.Kind != state.KindKeyspaceFreeze {
 		t.Errorf("the freeze does not end: the leader proposes %v, %t", c.Kind, found)
 	}
 	// A keyspace that is being deleted has its own ID in FrozenForTargetID, and stays frozen.
 	applyNext(t, other.Machine(), state.NewFreezeKeyspaceCommand(one.ID(), target, false), state.NewFreezeKeyspaceCommand(one.ID(), one.ID(), true))
 	applyNext(t, catalog, state.NewSoftDeleteKeyspaceCommand(one.ID(), 1, time.Now()))
-	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); found {
-		t.Errorf("the leader proposes %v during the deletion", c.Kind)
+	if c, found := other.nextKeyspaceCommand(catalog, other.Machine()); !found || c.Kind != state.KindPlacementSoftDelete {
+		t.Errorf("the leader proposes %v, %t during the deletion", c.Kind, found)
 	}
 }
 

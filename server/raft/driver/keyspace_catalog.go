@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -162,7 +163,6 @@ func (g *Groups) createKeyspace(ctx context.Context, caller auth.Identity, i sta
 func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
 	first, origin := g.FirstDriver(), cmp.Or(k.Info().OriginalID, k.ID())
 	for {
-		catalogIndex, _ := first.stateMachine.Load().AppliedIndexAndTerm()
 		if k = first.stateMachine.Load().KeyspaceByOriginalID(origin); k == nil {
 			return nil, state.ErrKeyspaceNotFound
 		}
@@ -173,26 +173,46 @@ func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (
 			}
 			var err error
 			if stored == nil {
-				err = d.proposeAndCheckResult(ctx, state.NewPlaceKeyspaceCommand(max(catalogIndex, k.UndeleteIndex()), k.Info()))
+				err = g.commitStep(ctx, d, k.ID(), stepPlace)
 			} else {
 				// The keyspace has moved to this group, but this member has not applied the last of the copied
 				// rows yet.
 				err = d.ReadBarrier(ctx)
 			}
-			if err != nil && !errors.Is(err, state.ErrStalePlacement) {
+			if err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
 				return nil, err
 			}
 			if err == nil {
 				continue
 			}
 		}
-		// This member has not opened the keyspace's group yet, or its copy of the keyspace catalog is
-		// outdated. Wait, catch up with the catalog, and retry.
+		// This member has not opened the keyspace's group yet, or the keyspace has just been moved or
+		// deleted. Wait, catch up with the catalog, and retry.
 		if err := first.sleep(ctx, first.cfg.TickInterval); err != nil {
 			return nil, err
 		}
 		if err := first.ReadBarrier(ctx); err != nil {
 			return nil, err
+		}
+	}
+}
+
+// commitStep completes a request's change to the catalog: it commits the keyspace's next step in the group of d. If
+// that is not one of the expected steps, a concurrent request has changed the keyspace again, and commitStep returns
+// state.ErrKeyspaceNotFound.
+func (g *Groups) commitStep(ctx context.Context, d *Driver, id state.KeyspaceID, expected ...keyspaceStep) error {
+	for {
+		o := observeCatalog(g.Machine(), d.cfg.GroupID, id)
+		step, _ := nextStep(o.keyspaceFacts)
+		if !slices.Contains(expected, step) {
+			return state.ErrKeyspaceNotFound
+		}
+		if err := d.proposeAndCheckResult(ctx, o.command(step)); !errors.Is(err, state.ErrStalePlacement) {
+			return err
+		}
+		// The group has seen a newer catalog than this member.
+		if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
+			return err
 		}
 	}
 }

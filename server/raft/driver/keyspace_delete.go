@@ -101,21 +101,12 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		// keyspace. Until then, a member with an outdated catalog can still serve the keyspace. A failure is
 		// therefore reported to the client, although the group's leader completes the deletion later.
 		// ErrKeyspaceNotFound is not a failure: it means that the keyspace was undeleted in the meantime.
-		if err := g.propagateDeletion(ctx, d, k.ID()); err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
+		err = g.commitStep(ctx, d, k.ID(), stepSoftDelete, stepRemove)
+		if err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
 			return soft, fmt.Errorf("commit the deletion in group %d: %w", d.cfg.GroupID, err)
 		}
 		return soft, nil
 	}
-}
-
-// propagateDeletion commits a deletion in the group that stores the keyspace. The keyspace may have been
-// undeleted since, so its data is removed only if the catalog lists it as permanently deleted.
-func (g *Groups) propagateDeletion(ctx context.Context, d *Driver, id state.KeyspaceID) error {
-	err := g.softDeleteInOwningGroup(ctx, d, id)
-	if errors.Is(err, state.ErrKeyspaceNotFound) && g.Machine().IsPermanentlyDeleted(id) {
-		return d.proposeAndCheckResult(ctx, state.NewRemovePlacementCommand(g.Machine().CatalogAppliedIndex(), id))
-	}
-	return err
 }
 
 // prepareKeyspaceDeletion brings this member up to date with a keyspace that is stored outside the first Raft
@@ -181,25 +172,6 @@ func (g *Groups) SoftDeletedKeyspaces() (all []raftgroup.SoftDeletedKeyspace) {
 // state.Machine.LastKeyspaceDeletionIndex.
 func (g *Groups) LastKeyspaceDeletionIndex() uint64 { return g.Machine().LastKeyspaceDeletionIndex() }
 
-// softDeleteInOwningGroup commits a soft deletion in the group that stores the keyspace, unless that has already
-// happened.
-func (g *Groups) softDeleteInOwningGroup(ctx context.Context, d *Driver, id state.KeyspaceID) error {
-	for {
-		catalogIndex, _ := g.Machine().AppliedIndexAndTerm()
-		k := g.Machine().SoftDeletedKeyspaceByID(id)
-		if k == nil {
-			return state.ErrKeyspaceNotFound
-		}
-		err := d.proposeAndCheckResult(ctx, state.NewSoftDeletePlacementCommand(max(catalogIndex, k.SoftDeleteIndex()), k.Info()))
-		if !errors.Is(err, state.ErrStalePlacement) {
-			return err
-		}
-		if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
-			return err
-		}
-	}
-}
-
 // UndeleteKeyspace restores a soft-deleted keyspace under the given name.
 func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error) {
 	deleted := g.Machine().SoftDeletedKeyspaceByID(id)
@@ -213,7 +185,7 @@ func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id 
 		if d == nil {
 			return nil, errGroupNotOpen
 		}
-		if err := g.softDeleteInOwningGroup(ctx, d, id); err != nil {
+		if err := g.commitStep(ctx, d, id, stepSoftDelete); err != nil {
 			return nil, err
 		}
 	}

@@ -90,7 +90,8 @@ func TestLateDeletionSparesUndeletedKeyspace(t *testing.T) {
 	if _, err := groups.UndeleteKeyspace(t.Context(), caller, id, "one"); err != nil {
 		t.Fatal(err)
 	}
-	if err := groups.propagateDeletion(t.Context(), groups.DriverByID(2), id); !errors.Is(err, state.ErrKeyspaceNotFound) {
+	err = groups.commitStep(t.Context(), groups.DriverByID(2), id, stepSoftDelete, stepRemove)
+	if !errors.Is(err, state.ErrKeyspaceNotFound) {
 		t.Errorf("got %v", err)
 	}
 	if k := groups.DriverByID(2).Machine().KeyspaceByID(id); k == nil || k.KV().Rev() != 2 {

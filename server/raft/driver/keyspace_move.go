@@ -260,21 +260,9 @@ func (m *keyspaceMove) proposeToTargetGroup(ctx context.Context, c state.Command
 }
 
 // createTargetKeyspace creates the empty keyspace that the move copies into, in the Raft group that the keyspace is
-// moving to.
+// moving to. It returns state.ErrKeyspaceNotFound if another leader has aborted the move.
 func (m *keyspaceMove) createTargetKeyspace(ctx context.Context) error {
-	for {
-		catalogIndex, _ := m.groups.Machine().AppliedIndexAndTerm()
-		if m.groups.Machine().KeyspaceByID(m.target.ID()) == nil {
-			return state.ErrKeyspaceNotFound // another leader has aborted the move
-		}
-		err := m.targetDriver.proposeAndCheckResult(ctx, state.NewPlaceKeyspaceCommand(catalogIndex, m.target.Info()))
-		if !errors.Is(err, state.ErrStalePlacement) {
-			return err
-		}
-		if err := m.targetDriver.sleep(ctx, m.targetDriver.cfg.TickInterval); err != nil {
-			return err
-		}
-	}
+	return m.groups.commitStep(ctx, m.targetDriver, m.target.ID(), stepPlace)
 }
 
 // copyWhileWritable copies the source keyspace's revisions while it still accepts writes. It repeats with the
