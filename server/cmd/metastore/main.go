@@ -33,10 +33,22 @@ import (
 	"metastore.io/metastore/server/sys/processors"
 )
 
-const rootLongHelp = `A replicated metadata store that implements the etcd v3 API. Without a command,
-metastore runs a member. It accepts etcd's flags and adds its own: --storage-engine,
---keyspace-domain, --default-keyspace-hosts, --reject-unknown-hosts,
---admin-trusted-ca-file, --raft-groups, --force-new-cluster-once
+// rootLongHelp returns the introduction of metastore --help.
+func rootLongHelp() string {
+	const maxLineWidth = 90
+	lines := []string{"metastore runs a member. It accepts etcd's flags and adds its own:"}
+	for _, word := range strings.Fields("--" + strings.Join(serverflags.MetaStoreFlagNames(), ", --")) {
+		if last := &lines[len(lines)-1]; len(*last)+1+len(word) <= maxLineWidth {
+			*last += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return fmt.Sprintf(rootLongHelpFormat, strings.Join(lines, "\n"))
+}
+
+const rootLongHelpFormat = `A replicated metadata store that implements the etcd v3 API. Without a command,
+%s
 and those that start with --rocksdb-.
 
 Each flag except --help and --version has an environment variable, such as
@@ -81,7 +93,7 @@ func newRootCommand() *cobra.Command {
 	var f serverflags.Flags
 	root := &cobra.Command{
 		Use:           "metastore",
-		Long:          rootLongHelp,
+		Long:          rootLongHelp(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,

@@ -59,13 +59,6 @@ var configFileSectionByKey = map[string]configFileSection{
 	},
 }
 
-// listValuedFlags are the comma-separated flags that may be written as YAML sequences in a config file.
-var listValuedFlags = []string{
-	"log-outputs", "cipher-suites", "discovery-endpoints", "cors", "host-whitelist", "feature-gates",
-	"listen-client-urls", "listen-client-http-urls", "advertise-client-urls", "listen-peer-urls", "initial-advertise-peer-urls",
-	"listen-metrics-urls", "initial-cluster", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "client-cert-allowed-hostname", allowedClientCNsFlag,
-}
-
 // blankLinePattern matches whitespace-only lines, which the YAML parser can reject.
 var blankLinePattern = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
 
@@ -172,7 +165,7 @@ func (f *Flags) readConfigFileSection(fs *pflag.FlagSet, path string, s configFi
 func (f *Flags) setFlagFromConfigFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) error {
 	fl := fs.Lookup(flag)
 	if fl == nil || fl.Hidden || slices.Contains(commandLineOnlyFlags, flag) {
-		if prefix := key[:min(len(key), 4)]; slices.ContainsFunc(metaStoreFlags, func(s string) bool { return strings.HasPrefix(s, prefix) }) {
+		if resemblesMetaStoreFlag(fs, key) {
 			// The key looks like a misspelled MetaStore setting, which no etcd config file would contain, so
 			// reject it.
 			return fmt.Errorf("line %d: unknown setting %q; see metastore --help for the available settings", v.Line, key)
@@ -195,6 +188,14 @@ func (f *Flags) setFlagFromConfigFile(fs *pflag.FlagSet, key, flag string, v *ya
 		return fmt.Errorf("%w (%w)", invalidValueError(key, v, allowed), err)
 	}
 	return nil
+}
+
+// resemblesMetaStoreFlag reports whether a key starts with the same four letters as one of MetaStore's own flags.
+func resemblesMetaStoreFlag(fs *pflag.FlagSet, key string) (found bool) {
+	fs.VisitAll(func(fl *pflag.Flag) {
+		found = found || isMetaStoreFlag(fl) && strings.HasPrefix(fl.Name, key[:min(len(key), 4)])
+	})
+	return found
 }
 
 // flagValueFromYAML converts a YAML value to a flag value. If the value has the wrong type, ok is false and allowed
@@ -229,7 +230,7 @@ func flagValueFromYAML(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok b
 		d, err := time.ParseDuration(v.Value)
 		return d.String(), "an integer number of nanoseconds or a duration such as 10s", err == nil
 	}
-	if v.Kind == yaml.SequenceNode && slices.Contains(listValuedFlags, fl.Name) {
+	if v.Kind == yaml.SequenceNode && hasAnnotation(fl, listAnnotation) {
 		var list []string
 		err := v.Decode(&list)
 		text = strings.Join(list, ",")

@@ -6,5 +6,6 @@
 // not apply to MetaStore are logged as having no effect (ignored.go). Flags that etcd has removed are
 // rejected with the name of their replacement (legacy_settings.go).
 //
-// Every source is applied by setting flags in a pflag.FlagSet, so each setting is parsed in one place.
+// Every source is applied by setting flags in a pflag.FlagSet, so each setting is parsed in one place. Each
+// flag is declared once, in register.go, and the declaration says whether it is a list and whether etcd has it.
 package serverflags

@@ -21,7 +21,7 @@ func envVarName(flag string) string {
 // readEnvironment sets flags from their environment variables, and queues a warning for each unrecognized
 // ETCD_* variable.
 func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
-	if err := f.readEnvironmentForFlags(fs, func(string) bool { return true }); err != nil {
+	if err := f.readEnvironmentForFlags(fs, func(*pflag.Flag) bool { return true }); err != nil {
 		return err
 	}
 	known := map[string]bool{envVarName("version"): true, envVarName("config-file"): true}
@@ -48,10 +48,10 @@ func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
 // readEnvironmentForFlags sets the flags for which wanted returns true from their environment variables. Setting
 // both a flag and its variable is an error, even with the same value, because one of the two was probably
 // overlooked.
-func (f *Flags) readEnvironmentForFlags(fs *pflag.FlagSet, wanted func(name string) bool) error {
+func (f *Flags) readEnvironmentForFlags(fs *pflag.FlagSet, wanted func(*pflag.Flag) bool) error {
 	var errs []error
 	fs.VisitAll(func(fl *pflag.Flag) {
-		if !wanted(fl.Name) || slices.Contains(commandLineOnlyFlags, fl.Name) || slices.Contains(flagsIgnoredByEtcd, fl.Name) {
+		if !wanted(fl) || slices.Contains(commandLineOnlyFlags, fl.Name) || slices.Contains(flagsIgnoredByEtcd, fl.Name) {
 			return
 		}
 		name := envVarName(fl.Name)

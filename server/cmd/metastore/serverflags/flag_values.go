@@ -84,7 +84,7 @@ func (g featureGatesValue) String() string {
 // Type implements pflag.Value. Config files treat the flag as a string.
 func (g featureGatesValue) Type() string { return "string" }
 
-// Set implements pflag.Value. It accepts any text; parseRawValues rejects unknown feature gates later.
+// Set implements pflag.Value. It accepts any text; parseLists rejects unknown feature gates later.
 func (g featureGatesValue) Set(s string) error {
 	*g.commaSeparatedGates = strings.Trim(*g.commaSeparatedGates+","+s, ",")
 	return nil

@@ -3,21 +3,17 @@ package serverflags
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/url"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/spf13/pflag"
-	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/pkg/v3/netutil"
 
 	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/datadir"
-	"metastore.io/metastore/server/store/engine/rocksdb"
 	"metastore.io/metastore/server/sys/disk"
 )
 
@@ -28,12 +24,8 @@ type Flags struct {
 	logOptions logging.Options
 	cfg        config.Config
 
-	// These fields hold flag values as unparsed strings, which parseRawValues converts.
-	listenClientURLs, listenClientHTTPURLs, advertiseClientURLs, listenPeerURLs, advertisePeerURLs, listenMetricsURLs string
-	corsOrigins, hostWhitelist, cipherSuites                                                                          string
-	allowedClientHostnames, allowedClientCNs, allowedPeerHostnames, allowedPeerCNs                                    string
-	discoveryEndpoints                                                                                                string
-	featureGates, rocksDBCompression                                                                                  string
+	// listParsers has one function for each list that parseLists converts.
+	listParsers []func() error
 
 	// legacyFeatureGates holds the feature gates that a config file sets through their former experimental-* keys.
 	legacyFeatureGates []string
@@ -76,9 +68,8 @@ func ParseWithoutValidation(args []string) (config.Config, error) {
 	if err != nil {
 		return config.Config{}, err
 	}
-	c := f.cfg
-	err = f.parseRawValues(&c)
-	return c, err
+	err = f.parseLists()
+	return f.cfg, err
 }
 
 // mergeConfigSources merges flags, environment variables and the config file. If there is a config file, the result
@@ -113,24 +104,29 @@ func (f *Flags) mergeConfigSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, e
 	return fromFile, all, nil
 }
 
+// metaStoreAnnotation marks the flags that etcd does not have.
+const metaStoreAnnotation = "metastore"
+
 // isMetaStoreFlag reports whether a flag is specific to MetaStore. Unlike etcd's flags, these flags still
 // apply when a config file is used, because a config file written for etcd does not contain them.
-func isMetaStoreFlag(name string) bool {
-	return slices.Contains(metaStoreFlags, name) || strings.HasPrefix(name, rocksDBFlagPrefix)
+func isMetaStoreFlag(fl *pflag.Flag) bool { return hasAnnotation(fl, metaStoreAnnotation) }
+
+func annotate(fl *pflag.Flag, key string) {
+	if fl.Annotations == nil {
+		fl.Annotations = map[string][]string{}
+	}
+	fl.Annotations[key] = nil
 }
 
-// rocksDBFlagPrefix is the prefix of all RocksDB flags.
-const rocksDBFlagPrefix = "rocksdb-"
-
-var metaStoreFlags = []string{
-	StorageEngineFlag, "admin-trusted-ca-file", "default-keyspace-hosts", "force-new-cluster-once", "keyspace-domain",
-	"raft-groups", "reject-unknown-hosts", rocksDBFlagPrefix,
+func hasAnnotation(fl *pflag.Flag, key string) bool {
+	_, ok := fl.Annotations[key]
+	return ok
 }
 
 // flagsOverriddenByConfigFile returns the flags on the command line that a config file overrides.
 func flagsOverriddenByConfigFile(fs *pflag.FlagSet) (names []string) {
 	fs.Visit(func(fl *pflag.Flag) {
-		if !isMetaStoreFlag(fl.Name) && fl.Name != "config-file" {
+		if !isMetaStoreFlag(fl) && fl.Name != "config-file" {
 			names = append(names, "--"+fl.Name)
 		}
 	})
@@ -140,7 +136,7 @@ func flagsOverriddenByConfigFile(fs *pflag.FlagSet) (names []string) {
 func copyMetaStoreFlags(from, to *pflag.FlagSet) error {
 	var errs []error
 	from.Visit(func(fl *pflag.Flag) {
-		if isMetaStoreFlag(fl.Name) {
+		if isMetaStoreFlag(fl) {
 			errs = append(errs, to.Set(fl.Name, fl.Value.String()))
 		}
 	})
@@ -149,6 +145,7 @@ func copyMetaStoreFlags(from, to *pflag.FlagSet) error {
 
 // buildConfig creates the configuration from the merged flag values.
 func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
+	listErr := f.parseLists()
 	c := f.cfg
 	logs, err := logging.New(f.logOptions)
 	if err != nil {
@@ -171,80 +168,15 @@ func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
 	c.IsClusterTokenExplicit = fs.Changed("initial-cluster-token")
 	c.UsesOnlyEtcdCompatibleSettings = true
 	fs.Visit(func(fl *pflag.Flag) {
-		c.UsesOnlyEtcdCompatibleSettings = c.UsesOnlyEtcdCompatibleSettings && !isMetaStoreFlag(fl.Name)
+		c.UsesOnlyEtcdCompatibleSettings = c.UsesOnlyEtcdCompatibleSettings && !isMetaStoreFlag(fl)
 	})
-	if err := errors.Join(f.parseRawValues(&c), validateIgnoredFlags(fs)); err != nil {
+	if err := errors.Join(listErr, validateIgnoredFlags(fs)); err != nil {
 		return c, err
 	}
 	f.advertiseDefaultHost(&c, fs)
 	logIgnoredFlags(&c, fs)
 	WarnIfFallingBackToMemoryEngine(c.Logger, fs)
 	return c, c.Validate()
-}
-
-func (f *Flags) parseRawValues(c *config.Config) error {
-	var errs []error
-	for _, l := range []struct {
-		flag, list string
-		into       *[]url.URL
-	}{
-		{"listen-client-urls", f.listenClientURLs, &c.ListenClientURLs},
-		{"listen-client-http-urls", f.listenClientHTTPURLs, &c.ListenClientHTTPURLs},
-		{"advertise-client-urls", f.advertiseClientURLs, &c.AdvertiseClientURLs},
-		{"listen-peer-urls", f.listenPeerURLs, &c.ListenPeerURLs},
-		{"initial-advertise-peer-urls", f.advertisePeerURLs, &c.AdvertisePeerURLs},
-		{"listen-metrics-urls", f.listenMetricsURLs, &c.ListenMetricsURLs},
-	} {
-		urls, err := config.ParseURLs(l.flag, l.list)
-		*l.into = urls
-		errs = append(errs, err)
-	}
-	for _, l := range []struct {
-		flag, list string
-		into       *[]string
-	}{
-		{"host-whitelist", f.hostWhitelist, &c.HostWhitelist},
-		{"cipher-suites", f.cipherSuites, &c.CipherSuites},
-		{"client-cert-allowed-hostname", f.allowedClientHostnames, &c.ClientTLS.AllowedHostnames},
-		{allowedClientCNsFlag, f.allowedClientCNs, &c.ClientTLS.AllowedCNs},
-		{"peer-cert-allowed-hostname", f.allowedPeerHostnames, &c.PeerTLS.AllowedHostnames},
-		{"peer-cert-allowed-cn", f.allowedPeerCNs, &c.PeerTLS.AllowedCNs},
-	} {
-		if *l.into = splitList(l.list); len(*l.into) == 0 && l.list != "" { // reject a value such as ",": an empty allowlist would allow everyone
-			errs = append(errs, invalidFlagError(l.flag, l.list, "a list with at least one name"))
-		}
-	}
-	c.Discovery.ClientConfig.Endpoints = splitList(f.discoveryEndpoints)
-	c.RocksDBOptions.Compression = rocksdb.Compression(f.rocksDBCompression)
-	if err := c.FeatureGates.Set(strings.Join(append(f.legacyFeatureGates, splitList(f.featureGates)...), ",")); err != nil {
-		errs = append(errs, fmt.Errorf("--feature-gates=%s is not valid: %w; expected NAME=true|false pairs for these gates: %s",
-			f.featureGates, err, strings.Join(c.FeatureGates.KnownFeatures(), ", ")))
-	}
-	origins, err := parseCORSOrigins(f.corsOrigins)
-	c.CORSOrigins = origins
-	return errors.Join(append(errs, err)...)
-}
-
-// splitList splits a comma-separated list and drops empty elements.
-func splitList(list string) (parts []string) {
-	for _, part := range strings.Split(list, ",") {
-		if part = strings.TrimSpace(part); part != "" {
-			parts = append(parts, part)
-		}
-	}
-	return parts
-}
-
-// parseCORSOrigins parses the value of --cors: a list of URLs, or "*".
-func parseCORSOrigins(list string) ([]string, error) {
-	if list == "" || list == "*" {
-		return splitList(list), nil
-	}
-	urls, err := types.NewURLs(splitList(list))
-	if err != nil {
-		return nil, fmt.Errorf("--cors=%s is not valid: %w; expected * or URLs with a scheme, host and port", list, err)
-	}
-	return slices.Compact(urls.StringSlice()), nil
 }
 
 // advertiseDefaultHost advertises the host's default address if the member listens on 0.0.0.0 and no advertise URL

@@ -23,20 +23,30 @@ func (f *Flags) Register(fs *pflag.FlagSet) {
 	f.registerTLSFlags(fs)
 	f.registerAuthFlags(fs)
 	f.registerLogFlags(fs)
-	f.registerRocksDBFlags(fs)
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.registerMetaStoreFlags(own)
+	f.registerRocksDBFlags(own)
+	own.VisitAll(func(fl *pflag.Flag) {
+		annotate(fl, metaStoreAnnotation)
+		fs.AddFlag(fl)
+	})
 	registerIgnoredFlags(fs)
 	acceptScientificNotation(fs)
 }
 
-func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
+// MetaStoreFlagNames returns the names of the flags that etcd does not have, except for those of RocksDB.
+func MetaStoreFlagNames() (names []string) {
+	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
+	fs.SortFlags = false
+	new(Flags).registerMetaStoreFlags(fs)
+	fs.VisitAll(func(fl *pflag.Flag) { names = append(names, fl.Name) })
+	return names
+}
+
+// registerMetaStoreFlags defines the flags that etcd does not have, in the order in which --help introduces them.
+func (f *Flags) registerMetaStoreFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
-	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
-	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default ${name}.metastore).")
 	RegisterStorageEngineFlag(fs, &c.StorageEngine)
-	fs.StringVar(&f.listenClientURLs, "listen-client-urls", "http://localhost:2379", "List of URLs to listen on for client traffic.")
-	fs.StringVar(&f.listenClientHTTPURLs, "listen-client-http-urls", "", "List of URLs to listen on for HTTP client traffic. If set, "+
-		"--listen-client-urls serves only gRPC.")
-	fs.StringVar(&f.advertiseClientURLs, "advertise-client-urls", "http://localhost:2379", "List of this member's client URLs to advertise to clients.")
 	fs.StringVar(&c.KeyspaceDomain, "keyspace-domain", "", "Comma-separated list of DNS domains for keyspace routing: "+
 		"NAME.DOMAIN routes to the keyspace NAME.")
 	fs.StringVar(&c.DefaultKeyspaceHosts, "default-keyspace-hosts", "", "Comma-separated list of the hosts (names, "+
@@ -44,35 +54,47 @@ func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
 		"advertised DNS names. With --keyspace-domain, clients that send any other host are logged.")
 	fs.BoolVar(&c.RejectUnknownHosts, "reject-unknown-hosts", false, "Reject key, watch and lease requests whose host "+
 		"is neither in --keyspace-domain nor in --default-keyspace-hosts, instead of serving the default keyspace.")
-	fs.StringVar(&f.listenPeerURLs, "listen-peer-urls", "http://localhost:2380", "List of URLs to listen on for peer traffic.")
-	fs.StringVar(&f.advertisePeerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
+	fs.StringVar(&c.AdminCAFile, "admin-trusted-ca-file", "", "Path to the CA bundle for administrators. If set, only clients "+
+		"with a certificate from this CA and the root user can manage keyspaces, Raft groups and upgrades.")
+	fs.IntVar(&c.MinRaftGroups, "raft-groups", c.MinRaftGroups, "Minimum number of Raft groups. Missing groups are added once all "+
+		"members run this version; after that, members cannot be downgraded.")
+	fs.StringVar(&c.ForceNewClusterToken, "force-new-cluster-once", "", "Like --force-new-cluster, but applied only once per "+
+		"token: later starts with the same token have no effect.")
+}
+
+func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
+	c := &f.cfg
+	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
+	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default ${name}.metastore).")
+	f.urlListVar(fs, &c.ListenClientURLs, "listen-client-urls", "http://localhost:2379", "List of URLs to listen on for client traffic.")
+	f.urlListVar(fs, &c.ListenClientHTTPURLs, "listen-client-http-urls", "", "List of URLs to listen on for HTTP client traffic. If set, "+
+		"--listen-client-urls serves only gRPC.")
+	f.urlListVar(fs, &c.AdvertiseClientURLs, "advertise-client-urls", "http://localhost:2379", "List of this member's client URLs to advertise to clients.")
+	f.urlListVar(fs, &c.ListenPeerURLs, "listen-peer-urls", "http://localhost:2380", "List of URLs to listen on for peer traffic.")
+	f.urlListVar(fs, &c.AdvertisePeerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
 		"the rest of the cluster.")
-	fs.StringVar(&f.listenMetricsURLs, "listen-metrics-urls", "", "List of additional URLs that serve /metrics, /health, /livez and /readyz.")
+	f.urlListVar(fs, &c.ListenMetricsURLs, "listen-metrics-urls", "", "List of additional URLs that serve /metrics, /health, /livez and /readyz.")
 	fs.BoolVar(&c.SocketOptions.ReusePort, "socket-reuse-port", false, "Set SO_REUSEPORT on listeners.")
 	fs.BoolVar(&c.SocketOptions.ReuseAddress, "socket-reuse-address", false, "Set SO_REUSEADDR on listeners.")
 	fs.BoolVar(&c.EnableGRPCGateway, "enable-grpc-gateway", c.EnableGRPCGateway, "Enable the gRPC gateway, which serves JSON over HTTP under /v3/.")
 	fs.BoolVar(&c.EnablePprof, "enable-pprof", false, "Serve runtime profiles under /debug/pprof/ on the client URLs.")
 	fs.StringVar(&c.MetricsLevel, "metrics", c.MetricsLevel, "Level of detail of the metrics: basic, or extensive to include gRPC histograms.")
-	fs.Var(featureGatesValue{&f.featureGates}, "feature-gates", "Comma-separated list of etcd feature gates, as NAME=true|false pairs. "+
+	f.featureGatesVar(fs, "feature-gates", "Comma-separated list of etcd feature gates, as NAME=true|false pairs. "+
 		"CompactHashCheck, InitialCorruptCheck, LeaseCheckpoint, SetMemberLocalAddr and StopGRPCServiceOnDefrag are off by default; the other gates have no effect.")
-	fs.StringVar(&f.corsOrigins, "cors", "*", "Comma-separated list of origins allowed for CORS (* or empty allows all).")
-	fs.StringVar(&f.hostWhitelist, "host-whitelist", "*", "Comma-separated list of host names accepted in HTTP requests without "+
+	parsedListVar(f, fs, &c.CORSOrigins, parseCORSOrigins, "cors", "*", "Comma-separated list of origins allowed for CORS (* or empty allows all).")
+	f.nameListVar(fs, &c.HostWhitelist, "host-whitelist", "*", "Comma-separated list of host names accepted in HTTP requests without "+
 		"TLS (* or empty allows all).")
 }
 
 func (f *Flags) registerClusterFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
-	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "Initial cluster members for bootstrapping, as name=URL pairs (default: only this member).")
+	listVar(fs, &c.InitialCluster, "initial-cluster", "", "Initial cluster members for bootstrapping, as name=URL pairs (default: only this member).")
 	fs.StringVar(&c.InitialClusterState, "initial-cluster-state", c.InitialClusterState, "Initial cluster state: new, or existing to join a running cluster.")
 	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Initial cluster token for bootstrapping. Use a "+
 		"unique token for each cluster.")
 	fs.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Force a new one-member cluster from this member's data. All other members are removed.")
-	fs.StringVar(&c.ForceNewClusterToken, "force-new-cluster-once", "", "Like --force-new-cluster, but applied only once per "+
-		"token: later starts with the same token have no effect.")
 	fs.BoolVar(&c.StrictReconfigCheck, "strict-reconfig-check", c.StrictReconfigCheck, "Reject membership changes that would cause quorum loss.")
 	fs.IntVar(&c.MaxLearners, "max-learners", c.MaxLearners, "Maximum number of learners in the cluster.")
-	fs.IntVar(&c.MinRaftGroups, "raft-groups", c.MinRaftGroups, "Minimum number of Raft groups. Missing groups are added once all "+
-		"members run this version; after that, members cannot be downgraded.")
 }
 
 func (f *Flags) registerDiscoveryFlags(fs *pflag.FlagSet) {
@@ -81,7 +103,7 @@ func (f *Flags) registerDiscoveryFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.SRVDomain, "discovery-srv", "", "DNS domain whose SRV records list the initial cluster members.")
 	fs.StringVar(&d.SRVServiceSuffix, "discovery-srv-name", "", "Suffix of the service name in DNS SRV discovery.")
 	fs.StringVar(&d.Token, "discovery-token", "", "Token under which the initial members register with the discovery cluster.")
-	fs.StringVar(&f.discoveryEndpoints, "discovery-endpoints", "", "Client URLs of the discovery cluster.")
+	parsedListVar(f, fs, &s.Endpoints, parseEndpoints, "discovery-endpoints", "", "Client URLs of the discovery cluster.")
 	fs.DurationVar(&s.DialTimeout, "discovery-dial-timeout", s.DialTimeout, "Dial timeout for the discovery cluster.")
 	fs.DurationVar(&s.RequestTimeout, "discovery-request-timeout", s.RequestTimeout, "Request timeout for the discovery cluster.")
 	fs.DurationVar(&s.KeepAliveTime, "discovery-keepalive-time", s.KeepAliveTime, "Keepalive interval for connections to the discovery cluster.")
@@ -147,10 +169,8 @@ func (f *Flags) registerTLSFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&client.ClientKeyFile, "client-key-file", "", "Path to the private key for --client-cert-file.")
 	fs.BoolVar(&client.ClientCertAuth, "client-cert-auth", false, "Require clients to present a valid certificate.")
 	fs.StringVar(&client.CRLFile, "client-crl-file", "", "Path to the certificate revocation list for client certificates.")
-	fs.StringVar(&f.allowedClientHostnames, "client-cert-allowed-hostname", "", "Accept only client certificates that contain one of these host names.")
+	f.nameListVar(fs, &client.AllowedHostnames, "client-cert-allowed-hostname", "", "Accept only client certificates that contain one of these host names.")
 	fs.StringVar(&client.TrustedCAFile, "trusted-ca-file", "", "Path to the CA bundle that verifies client certificates.")
-	fs.StringVar(&c.AdminCAFile, "admin-trusted-ca-file", "", "Path to the CA bundle for administrators. If set, only clients "+
-		"with a certificate from this CA and the root user can manage keyspaces, Raft groups and upgrades.")
 	fs.BoolVar(&c.ClientAutoTLS, "auto-tls", false, "Use TLS for the client URLs, with a self-signed certificate generated at startup.")
 	fs.StringVar(&peer.CertFile, "peer-cert-file", "", "Path to the TLS certificate for the peer URLs.")
 	fs.StringVar(&peer.KeyFile, "peer-key-file", "", "Path to the private key for --peer-cert-file.")
@@ -159,18 +179,18 @@ func (f *Flags) registerTLSFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&peer.ClientKeyFile, "peer-client-key-file", "", "Path to the private key for --peer-client-cert-file.")
 	fs.BoolVar(&peer.ClientCertAuth, "peer-client-cert-auth", false, "Require peers to present a valid certificate.")
 	fs.StringVar(&peer.CRLFile, "peer-crl-file", "", "Path to the certificate revocation list for peer certificates.")
-	fs.StringVar(&f.allowedPeerCNs, "peer-cert-allowed-cn", "", "Accept only peer certificates with one of these common names.")
-	fs.StringVar(&f.allowedPeerHostnames, "peer-cert-allowed-hostname", "", "Accept only peer certificates that contain one of these host names.")
+	f.nameListVar(fs, &peer.AllowedCNs, "peer-cert-allowed-cn", "", "Accept only peer certificates with one of these common names.")
+	f.nameListVar(fs, &peer.AllowedHostnames, "peer-cert-allowed-hostname", "", "Accept only peer certificates that contain one of these host names.")
 	fs.BoolVar(&peer.SkipClientSANVerify, "peer-skip-client-san-verification", false, "Skip checking that a peer's certificate matches "+
 		"the address it connects from.")
 	fs.StringVar(&peer.TrustedCAFile, "peer-trusted-ca-file", "", "Path to the CA bundle that verifies peer certificates.")
 	fs.BoolVar(&c.PeerAutoTLS, "peer-auto-tls", false, "Use TLS for the peer URLs, with a self-signed certificate generated at startup.")
 	fs.UintVar(&c.SelfSignedCertValidityYears, "self-signed-cert-validity", c.SelfSignedCertValidityYears, "Validity of generated self-signed certificates, in years.")
-	fs.StringVar(&f.cipherSuites, "cipher-suites", "", "Comma-separated list of TLS cipher suites, by their Go names (default: Go's defaults).")
+	f.nameListVar(fs, &c.CipherSuites, "cipher-suites", "", "Comma-separated list of TLS cipher suites, by their Go names (default: Go's defaults).")
 	fs.StringVar(&c.TLSMinVersion, "tls-min-version", c.TLSMinVersion, "Minimum TLS version: TLS1.2 or TLS1.3.")
 	fs.StringVar(&c.TLSMaxVersion, "tls-max-version", "", "Maximum TLS version: TLS1.2 or TLS1.3 (default: Go's default).")
 	// etcd has these two settings only in its config file, not as flags.
-	fs.StringVar(&f.allowedClientCNs, allowedClientCNsFlag, "", "Accept only client certificates with one of these common names.")
+	f.nameListVar(fs, &client.AllowedCNs, allowedClientCNsFlag, "", "Accept only client certificates with one of these common names.")
 	fs.BoolVar(&client.SkipClientSANVerify, clientSkipSANFlag, false, "Skip checking that a client's certificate matches the address it connects from.")
 }
 
@@ -190,7 +210,7 @@ func (f *Flags) registerAuthFlags(fs *pflag.FlagSet) {
 func (f *Flags) registerLogFlags(fs *pflag.FlagSet) {
 	l := &f.logOptions
 	fs.StringVar(&l.Level, "log-level", logging.DefaultLevel, "Log level: debug, info, warn, error, dpanic, panic or fatal.")
-	fs.StringVar(&l.Outputs, "log-outputs", logging.OutputDefault, "Comma-separated list of log outputs: default (same as "+
+	listVar(fs, &l.Outputs, "log-outputs", logging.OutputDefault, "Comma-separated list of log outputs: default (same as "+
 		"stderr), stderr, stdout, systemd/journal or file paths.")
 	fs.StringVar(&l.Format, "log-format", logging.FormatJSON, "Log format: json or console.")
 	fs.BoolVar(&l.EnableRotation, "enable-log-rotation", false, "Enable rotation of the log file. --log-outputs must contain exactly one file.")
@@ -205,8 +225,7 @@ func (f *Flags) registerRocksDBFlags(fs *pflag.FlagSet) {
 	fs.IntVar(&o.MaxWriteBufferNumber, "rocksdb-max-write-buffer-number", o.MaxWriteBufferNumber, "Maximum number of write buffers per column family.")
 	fs.IntVar(&o.MaxBackgroundJobs, "rocksdb-max-background-jobs", o.MaxBackgroundJobs, "Maximum number of concurrent RocksDB flushes and compactions.")
 	fs.IntVar(&o.BloomBitsPerKey, "rocksdb-bloom-bits-per-key", o.BloomBitsPerKey, "Bloom filter bits per key (0 disables bloom filters).")
-	f.rocksDBCompression = string(o.Compression)
-	fs.Var(NewEnumValue(&f.rocksDBCompression, "none", "lz4", "zstd", "snappy"), "rocksdb-compression", "RocksDB compression: none, lz4, zstd or snappy.")
+	fs.Var(NewEnumValue((*string)(&o.Compression), "none", "lz4", "zstd", "snappy"), "rocksdb-compression", "RocksDB compression: none, lz4, zstd or snappy.")
 	fs.IntVar(&o.MaxOpenFiles, "rocksdb-max-open-files", o.MaxOpenFiles, "Maximum number of files that RocksDB keeps open (-1 means no limit).")
 	fs.IntVar(&o.Level0FileNumCompactionTrigger, "rocksdb-level0-file-num-compaction-trigger", o.Level0FileNumCompactionTrigger, "Number of level-0 files that triggers a RocksDB compaction.")
 	fs.IntVar(&o.Level0SlowdownWritesTrigger, "rocksdb-level0-slowdown-writes-trigger", o.Level0SlowdownWritesTrigger, "Number of level-0 files at which RocksDB slows down writes.")

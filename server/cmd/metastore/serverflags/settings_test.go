@@ -95,7 +95,7 @@ func TestFlagsWithConfigFile(t *testing.T) {
 	fs.VisitAll(func(fl *pflag.Flag) {
 		inFile := []string{allowedClientCNsFlag, clientSkipSANFlag} // etcd has these only as config file keys
 		ofEtcd := etcd.Lookup(fl.Name) != nil || fl.Hidden || slices.Contains(inFile, fl.Name)
-		if isMetaStoreFlag(fl.Name) == ofEtcd {
+		if isMetaStoreFlag(fl) == ofEtcd {
 			t.Errorf("--%s is etcd's: %v", fl.Name, ofEtcd)
 		}
 	})
