@@ -68,7 +68,7 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 				until(t, "the aborted copy is removed", func() bool { return n.firstGroupDriver.Machine().Size().UsedBytes < 3<<20 })
 			}
 			putIn(t, n, "large", "k", "v")
-			if alarm, deleted := n.firstGroupDriver.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.raftGroups.SoftDeletedKeyspaces()); alarm || deleted != c.deleted {
+			if alarm, deleted := n.firstGroupDriver.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.raftGroups.Catalog().SoftDeletedKeyspaces()); alarm || deleted != c.deleted {
 				t.Errorf("NOSPACE: %t; %d deleted keyspaces are recoverable", alarm, deleted)
 			}
 		})
@@ -87,12 +87,12 @@ func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
 	if _, err := restoreAt(t.Context(), tenant, &metastorepb.KeyspaceImportRequest{Restore: true}, exported(t, n, "small")); err != nil {
 		t.Fatal(err)
 	}
-	defer n.raftGroups.BeginImport("small")()
-	target, err := n.raftGroups.BeginRestore(t.Context(), auth.Identity{}, "small")
+	defer n.raftGroups.Catalog().BeginImport("small")()
+	target, err := n.raftGroups.Catalog().BeginRestore(t.Context(), auth.Identity{}, "small")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.raftGroups.AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil {
+	if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil {
 		t.Fatalf("the periodic check has aborted the restore, or %v", err)
 	}
 	putIn(t, n, "large", "k", strings.Repeat("x", 420<<10)) // The member now uses 98% of its quota.
@@ -105,11 +105,11 @@ func TestFullMemberKeepsTheSourceOfAMove(t *testing.T) {
 	t.Parallel()
 	n := startWithLargeKeyspace(t, 56)
 	source := n.raftGroups.FindKeyspace("large").ID()
-	if err := n.raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "large", 2); err != nil {
+	if err := n.raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, "large", 2); err != nil {
 		t.Fatal(err)
 	}
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"}) // The member uses 88% of its quota.
-	if err := n.raftGroups.AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(source) == nil {
+	if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(source) == nil {
 		t.Errorf("the source is gone, or %v", err)
 	}
 }
@@ -119,13 +119,13 @@ func TestFullMemberAbortsCopies(t *testing.T) {
 	t.Parallel()
 	n := startWithLargeKeyspace(t, 100)
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
-	defer n.raftGroups.BeginImport("copy")()
-	if _, err := n.raftGroups.CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
+	defer n.raftGroups.Catalog().BeginImport("copy")()
+	if _, err := n.raftGroups.Catalog().CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
 		t.Fatal(err)
 	}
 	putIn(t, n, "large", "k", strings.Repeat("x", 400<<10)) // The member now uses 88% of its quota.
 	until(t, "the copy is aborted", func() bool { return n.raftGroups.FindKeyspace("copy") == nil })
-	if len(n.raftGroups.SoftDeletedKeyspaces()) != 1 {
+	if len(n.raftGroups.Catalog().SoftDeletedKeyspaces()) != 1 {
 		t.Error("the deleted keyspace was purged")
 	}
 }

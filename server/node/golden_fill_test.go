@@ -111,7 +111,7 @@ func (g *goldenFiller) groups(n *Node) {
 		own.writes(12)
 		own.users()
 	}
-	g.must(nil, n.raftGroups.MoveKeyspace(g.t.Context(), auth.Identity{}, "moved", 2))
+	g.must(nil, n.raftGroups.Catalog().MoveKeyspace(g.t.Context(), auth.Identity{}, "moved", 2))
 	g.retire(n, "shelved")
 	until(g.t, "its group has heard of the deletion", func() bool { return len(n.raftGroups.DriverByID(2).Machine().SoftDeletedKeyspaces()) == 1 })
 }

@@ -366,7 +366,7 @@ func writeToGolden(t *testing.T, dir string, want golden) {
 		t.Errorf("after a restart %s is %v, %v; it was written at revision %d", key, got, err, put.Header.Revision)
 	}
 	for _, k := range want.Retired {
-		back, err := n.raftGroups.UndeleteKeyspace(t.Context(), auth.Identity{User: "root"}, k.Info.ID, k.Info.Name)
+		back, err := n.raftGroups.Catalog().UndeleteKeyspace(t.Context(), auth.Identity{User: "root"}, k.Info.ID, k.Info.Name)
 		if err != nil || back.KV().Rev() < 10 || back.Auth().SnapshotUser("reader") == (auth.UserSnapshot{}) {
 			t.Errorf("the keyspace %s comes back as %+v, %v", k.Info.Name, back, err)
 		}

@@ -83,7 +83,7 @@ func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine st
 		if s.DbSizeInUse < 12<<20 || s.DbSize < s.DbSizeInUse {
 			t.Errorf("the status tells %d of %d bytes", s.DbSizeInUse, s.DbSize)
 		}
-		for _, g := range (keyspaceRegistry{nodes[0].raftGroups}).GroupStatus() {
+		for _, g := range (keyspaceRegistry{nodes[0].raftGroups, nodes[0].raftGroups.Catalog()}).GroupStatus() {
 			if small := g.GroupID == state.FirstGroup; small != (g.SizeBytes < 2<<20) || g.SizeBytes > 12<<20 {
 				t.Errorf("group %d holds %d bytes", g.GroupID, g.SizeBytes)
 			}

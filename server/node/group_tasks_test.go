@@ -32,7 +32,7 @@ func TestKeyspacesSpreadOverGroups(t *testing.T) {
 	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
 	addGroups(t, n, 3)
 	for id := 1; id <= 3; id++ {
-		k, err := n.raftGroups.CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: fmt.Sprint("new", id)})
+		k, err := n.raftGroups.Catalog().CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: fmt.Sprint("new", id)})
 		if err != nil || int(k.Group()) != id {
 			t.Fatalf("new keyspace %d is %v, %v", id, k, err)
 		}

@@ -55,7 +55,7 @@ func addGroups(t *testing.T, n *Node, count int) {
 			create = state.NewCreateKeyspaceInGroupCommand(state.GroupID(id), name, state.KeyspaceSettings{}, false)
 		}
 		r, _, err := n.firstGroupDriver.Propose(t.Context(), create)
-		if err := errors.Join(err, r.Err, n.raftGroups.AwaitKeyspace(t.Context(), name)); err != nil {
+		if err := errors.Join(err, r.Err, n.raftGroups.Catalog().AwaitKeyspace(t.Context(), name)); err != nil {
 			t.Fatalf("the keyspace %s: %v", name, err)
 		}
 		putIn(t, n, name, "k", "v")

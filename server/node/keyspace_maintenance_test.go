@@ -137,7 +137,7 @@ func TestUnfinishedImportIsDeleted(t *testing.T) {
 	var ends []func()
 	for i, n := range nodes {
 		name := fmt.Sprint("import-", i)
-		ends = append(ends, n.raftGroups.BeginImport(name))
+		ends = append(ends, n.raftGroups.Catalog().BeginImport(name))
 		create(0, name)
 	}
 	create(0, "nobodys")

@@ -25,7 +25,7 @@ func TestMoveToFirstGroupWithAuthEnabled(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, to := range []state.GroupID{2, 1} {
-		if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{User: "root"}, "a", to); err != nil {
+		if err := nodes[0].raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{User: "root"}, "a", to); err != nil {
 			t.Errorf("move to group %d: %v", to, err)
 		}
 	}

@@ -82,7 +82,7 @@ func TestKeyspaceMovesWhileInUse(t *testing.T) {
 			before := written[i].Load()
 			until(t, "each client goes on writing", func() bool { return written[i].Load() >= before+2 })
 		}
-		if err := nodes[to%3].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
+		if err := nodes[to%3].raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
 			t.Fatalf("move to group %d: %v", to, err)
 		}
 		if k := nodes[to%3].raftGroups.FindKeyspace("a"); max(nodes[to%3].raftGroups.CatalogEntry(k).Group, state.FirstGroup) != to {
@@ -177,7 +177,7 @@ func TestInterruptedMove(t *testing.T) {
 		t.Errorf("a put after the move was given up: %v, %v", r, err)
 	}
 	until(t, "nothing is left of the move", func() bool { return nodes[0].firstGroupDriver.Machine().ReplacementKeyspace(source.ID()) == nil })
-	if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
+	if err := nodes[0].raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
 		t.Errorf("the next move: %v", err)
 	}
 }
@@ -203,7 +203,7 @@ func TestAuthTokensSurviveMove(t *testing.T) {
 	}
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "token", login.Token)
 	for _, to := range []state.GroupID{2, 3, 1} {
-		if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
+		if err := nodes[0].raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
 			t.Fatal(err)
 		}
 		for i, n := range nodes {
@@ -215,7 +215,7 @@ func TestAuthTokensSurviveMove(t *testing.T) {
 	}
 	// A password change after a move invalidates the auth token, even if the keyspace's previous Raft group
 	// still stores the token.
-	if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", 2); err != nil {
+	if err := nodes[0].raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, "a", 2); err != nil {
 		t.Fatal(err)
 	}
 	kv := pb.NewAuthClient(users.ActiveConnection())

@@ -113,7 +113,7 @@ func TestRestoreInPlace(t *testing.T) {
 	for _, in := range []state.GroupID{1, 2} {
 		name := fmt.Sprint("in-", in)
 		createKeyspaces(t, nodes[0], name)
-		if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, name, in); err != nil {
+		if err := nodes[0].raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, name, in); err != nil {
 			t.Fatal(err)
 		}
 		writer := clientFor(t, nodes[0], name+"."+keyspaceDomain)

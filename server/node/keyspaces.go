@@ -17,7 +17,10 @@ import (
 
 // keyspaceRegistry implements rpc.Keyspaces. It gives the RPC server access to the keyspaces of all Raft
 // groups, except the default keyspace.
-type keyspaceRegistry struct{ *driver.Groups }
+type keyspaceRegistry struct {
+	*driver.Groups
+	*driver.Catalog
+}
 
 func (k keyspaceRegistry) BackendFor(s *state.Keyspace) rpc.Backend {
 	return k.Groups.KeyspaceHandle(s)
@@ -92,14 +95,14 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 	lastPurge := time.Now()
 	var deleted []raftgroup.SoftDeletedKeyspace
 	for n.waitForTick(ctx, tick) {
-		if err := n.raftGroups.AbortOrphanedImports(ctx); err != nil {
+		if err := n.raftGroups.Catalog().AbortOrphanedImports(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to remove an abandoned keyspace import", "error", err)
 		}
 		before := deleted
-		if deleted = n.raftGroups.SoftDeletedKeyspaces(); anyKeyspacePurged(before, deleted) {
+		if deleted = n.raftGroups.Catalog().SoftDeletedKeyspaces(); anyKeyspacePurged(before, deleted) {
 			lastPurge = time.Now() // Restart the wait for reclaimed space, even if another member proposed the purge.
 		}
-		if len(deleted) > 0 && n.raftGroups.IsCopyingKeyspace() {
+		if len(deleted) > 0 && n.raftGroups.Catalog().IsCopyingKeyspace() {
 			// If space is short, the running keyspace copy is aborted. Its space is reclaimed as slowly as
 			// after a purge, so restart the wait.
 			lastPurge = time.Now()
@@ -107,8 +110,8 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 		full := shouldPurgeDeletedKeyspaceEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(), n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
 		// Do not purge early while a keyspace is being copied, because runQuotaMonitor frees space by
 		// aborting the copy first.
-		full = full && !n.raftGroups.IsCopyingKeyspace()
-		if _, err := n.raftGroups.PurgeSoftDeleted(ctx, full); err != nil {
+		full = full && !n.raftGroups.Catalog().IsCopyingKeyspace()
+		if _, err := n.raftGroups.Catalog().PurgeSoftDeleted(ctx, full); err != nil {
 			n.cfg.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)
 		}
 	}

@@ -91,7 +91,7 @@ func TestLargeDeleteInSteps(t *testing.T) {
 	hash, err := c.HashKV(ctx, c.Endpoints()[0], 0)
 	must(nil, err)
 	from := max(nodes[0].firstGroupDriver.Machine().KeyspaceByName("a").Info().Group, state.FirstGroup)
-	must(nil, nodes[0].raftGroups.MoveKeyspace(ctx, auth.Identity{}, "a", from%3+1))
+	must(nil, nodes[0].raftGroups.Catalog().MoveKeyspace(ctx, auth.Identity{}, "a", from%3+1))
 
 	for i, n := range nodes {
 		c := clientFor(t, n, "a."+keyspaceDomain)

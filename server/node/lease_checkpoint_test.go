@@ -51,7 +51,7 @@ func TestLeaseCheckpointIsKept(t *testing.T) {
 	checkpoint(d.Status().Term - 1)
 	wantTTL("after a checkpoint of another term", "a", ttl)
 	checkpoint(d.Status().Term)
-	g.must(nil, n.raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", 3-k.Group()))
+	g.must(nil, n.raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, "a", 3-k.Group()))
 	wantTTL("after a move", "a", remaining)
 	restart()
 	wantTTL("after a restart", "a", remaining)

@@ -41,7 +41,7 @@ func (n *Node) runQuotaMonitor(ctx context.Context) {
 	tick := time.NewTicker(quotaCheckInterval)
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {
-		if err := n.raftGroups.AbortKeyspaceCopiesIfFull(ctx); err != nil {
+		if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
 		}
 		m := n.firstGroupDriver.Machine()

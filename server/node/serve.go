@@ -37,7 +37,7 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 	o := rpc.Options{
 		Auth:                    authOpts,
 		IsTrustedClientCA:       t.TrustsClientCA,
-		Keyspaces:               keyspaceRegistry{n.raftGroups},
+		Keyspaces:               keyspaceRegistry{n.raftGroups, n.raftGroups.Catalog()},
 		KeyspaceDomains:         n.cfg.KeyspaceDomains(),
 		DefaultKeyspaceHosts:    n.cfg.KnownDefaultKeyspaceHosts(),
 		RejectUnknownHosts:      n.cfg.RejectUnknownHosts,

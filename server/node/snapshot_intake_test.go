@@ -57,7 +57,7 @@ func TestReplicaLoadDoesNotPurgeDeletedKeyspaces(t *testing.T) {
 			if refused != c.refused || !refused && got.Error != "" {
 				t.Errorf("phase %v, error %q", got.Phase, got.Error)
 			}
-			if c.softDeleted && len(n.raftGroups.SoftDeletedKeyspaces()) != 1 {
+			if c.softDeleted && len(n.raftGroups.Catalog().SoftDeletedKeyspaces()) != 1 {
 				t.Error("the deleted keyspace was purged")
 			}
 		})

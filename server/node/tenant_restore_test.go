@@ -272,8 +272,8 @@ func TestTenantRestoreAfterAbandonedRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := exported(t, n, "a")
-	end := n.raftGroups.BeginImport("a") // Mark the import as active, or the leader may abort the restore too early.
-	_, err := n.raftGroups.BeginRestore(t.Context(), auth.Identity{}, "a")
+	end := n.raftGroups.Catalog().BeginImport("a") // Mark the import as active, or the leader may abort the restore too early.
+	_, err := n.raftGroups.Catalog().BeginRestore(t.Context(), auth.Identity{}, "a")
 	end()
 	if err != nil {
 		t.Fatal(err)
@@ -289,8 +289,8 @@ func TestTenantRestoreAfterAbandonedRestore(t *testing.T) {
 func TestRestoreKeepsFence(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
-	defer n.raftGroups.BeginImport("a")()
-	target, err := n.raftGroups.BeginRestore(t.Context(), auth.Identity{}, "a")
+	defer n.raftGroups.Catalog().BeginImport("a")()
+	target, err := n.raftGroups.Catalog().BeginRestore(t.Context(), auth.Identity{}, "a")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -298,7 +298,7 @@ func TestRestoreKeepsFence(t *testing.T) {
 	if _, err := fences.Update(t.Context(), &metastorepb.FenceUpdateRequest{Add: 7}); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.raftGroups.FinishRestore(t.Context(), auth.Identity{}, target); !errors.Is(err, state.ErrFenced) {
+	if err := n.raftGroups.Catalog().FinishRestore(t.Context(), auth.Identity{}, target); !errors.Is(err, state.ErrFenced) {
 		t.Errorf("got %v, want %v", err, state.ErrFenced)
 	}
 }

@@ -147,9 +147,9 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "b"})
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never been used")
-	last := n.raftGroups.SoftDeletedKeyspaces()[1]
+	last := n.raftGroups.Catalog().SoftDeletedKeyspaces()[1]
 	for _, id := range []uint32{0, uint32(last.ID) + 1} { // A retried delete must not purge the soft-deleted keyspaces.
-		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.raftGroups.SoftDeletedKeyspaces()) != 2 {
+		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.raftGroups.Catalog().SoftDeletedKeyspaces()) != 2 {
 			t.Errorf("a deletion with the ID %d: %v", id, err)
 		}
 	}
@@ -178,10 +178,10 @@ func TestFullMemberPurgesDeletedKeyspaces(t *testing.T) {
 		}
 	}
 	until(t, "one has made room", func() bool {
-		return len(n.raftGroups.SoftDeletedKeyspaces()) == 2 && !n.firstGroupDriver.Machine().IsPurgingKeyspaces()
+		return len(n.raftGroups.Catalog().SoftDeletedKeyspaces()) == 2 && !n.firstGroupDriver.Machine().IsPurgingKeyspaces()
 	})
 	time.Sleep(2 * keyspaceCleanupInterval)
-	if left := n.raftGroups.SoftDeletedKeyspaces(); len(left) != 2 || left[0].Name != "a" {
+	if left := n.raftGroups.Catalog().SoftDeletedKeyspaces(); len(left) != 2 || left[0].Name != "a" {
 		t.Errorf("left are %v", left)
 	}
 

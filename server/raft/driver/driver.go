@@ -24,7 +24,7 @@
 //
 // Groups holds all drivers of a member, which share one WAL and one transport. The first group owns the
 // membership and the keyspace catalog, and the leaders of the other groups reconcile their groups with it
-// (group_sync.go). The keyspace_*.go files create, import, move, restore, delete and purge keyspaces. A
+// (group_sync.go). The Catalog (catalog*.go) creates, imports, moves, restores, deletes and purges keyspaces. A
 // Keyspace is a handle that routes requests to the group that currently stores the keyspace.
 //
 // Decisions that need no event loop are in subpackages: admission (whether a member with an empty data

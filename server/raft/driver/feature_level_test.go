@@ -61,7 +61,7 @@ func TestCommandsAboveFeatureLevelAreNotProposed(t *testing.T) {
 		t.Fatal(err)
 	}
 	move := keyspaceMoveRequest{auth.Identity{}, d.Machine().KeyspaceByName("a").ID(), 2}
-	if err := d.beginKeyspaceMove(t.Context(), move); !errors.Is(err, state.ErrGroupNotFound) {
+	if err := d.cfg.Groups.catalog.beginKeyspaceMove(t.Context(), move); !errors.Is(err, state.ErrGroupNotFound) {
 		t.Errorf("move before the level of Raft groups: got %v", err)
 	}
 }

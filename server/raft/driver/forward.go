@@ -131,7 +131,7 @@ func (d *Driver) ServeCall(ctx context.Context, kind string, body []byte) ([]byt
 	case peerCallFeatureLevel:
 		return json.Marshal(d.serveFeatureLevel(body))
 	case peerCallListImports:
-		return json.Marshal(d.cfg.Groups.importTracker.importingKeyspaceNames())
+		return json.Marshal(d.cfg.Groups.catalog.imports.importingKeyspaceNames())
 	}
 	return json.Marshal(d.serveAsLeader(ctx, kind, body))
 }
@@ -161,12 +161,12 @@ func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) pe
 	case peerCallMoveKeyspace:
 		var r keyspaceMoveRequest
 		if err = json.Unmarshal(body, &r); err == nil {
-			err = d.beginKeyspaceMove(ctx, r)
+			err = d.cfg.Groups.catalog.beginKeyspaceMove(ctx, r)
 		}
 	case peerCallGetMoveError:
 		var source state.KeyspaceID
 		if err = json.Unmarshal(body, &source); err == nil {
-			err = d.cfg.Groups.moveTracker.lastError(source)
+			err = d.cfg.Groups.catalog.moves.lastError(source)
 		}
 	case peerCallLeaderTime:
 		resp.LeaderTimeUnixMillis = d.cfg.Runtime.Now().UnixMilli()

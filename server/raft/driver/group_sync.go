@@ -222,7 +222,7 @@ func (d *Driver) nextKeyspaceCommand(catalog, local *state.Machine) (c state.Com
 	}
 	first, now, delayedSince := stepNone, d.cfg.Runtime.Now(), map[state.KeyspaceID]time.Time{}
 	for _, k := range all {
-		o := observeAsLeader(catalog, local, &d.cfg.Groups.moveTracker, k.ID())
+		o := observeAsLeader(catalog, local, &d.cfg.Groups.catalog.moves, k.ID())
 		step, delayed := nextStep(o.keyspaceFacts)
 		if delayed {
 			since, known := d.groupSync.delayedSinceByKeyspace[o.id]

@@ -28,17 +28,14 @@ type Groups struct {
 	addDriverMu     sync.Mutex
 	watchHubs       watchHubRegistry
 	keyspaceHandles keyspaceHandleCache
-	moveTracker     keyspaceMoveTracker
-	importTracker   keyspaceImportTracker
-	// softDeletionTracker lets PurgeSoftDeleted measure the age of soft deletions without trusting the wall
-	// clock.
-	softDeletionTracker softDeletionTracker
+	catalog         Catalog
 }
 
 // NewGroups returns a Groups without drivers. The driver of state.FirstGroup must be created before all
 // others.
 func NewGroups(open func(state.GroupInfo) (*Driver, error)) *Groups {
 	g := &Groups{openGroup: open, keyspaceHandles: keyspaceHandleCache{handlesByOriginalID: map[state.KeyspaceID]*Keyspace{}}}
+	g.catalog.groups = g
 	g.drivers.Store(&[]*Driver{})
 	g.watchHubs = watchHubRegistry{groups: g, hubsByKeyspaceID: map[state.KeyspaceID]*keyspaceWatchHub{}, hubsByOriginalID: map[state.KeyspaceID]*keyspaceWatchHub{}}
 	changed := make(chan struct{})

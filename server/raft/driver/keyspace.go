@@ -121,7 +121,7 @@ func (k *Keyspace) awaitMove(ctx context.Context, from *keyspaceLocation) error 
 			return state.ErrKeyspaceNotFound
 		}
 		if c.ID() != from.keyspaceID {
-			if _, err := k.groups.ensureKeyspaceInGroup(ctx, c); err != nil {
+			if _, err := k.groups.catalog.ensureKeyspaceInGroup(ctx, c); err != nil {
 				return k.translateDeadlineError(ctx, err)
 			}
 		}

@@ -74,3 +74,29 @@ func (k *Keyspace) releaseDeletedKeyspaceMemory() {
 	for old := last.Load(); !last.CompareAndSwap(old, old.NewDeletedKeyspaceStub()); old = last.Load() {
 	}
 }
+
+// transferAuthTokens keeps clients logged in across keyspace moves: it copies the authentication tokens that
+// this member holds for each moved keyspace from the source to the target. incomplete is true if a target is
+// not available on this member yet, so that the call must be repeated.
+func (g *Groups) transferAuthTokens() (incomplete bool) {
+	catalog := g.Machine()
+	for _, d := range g.Drivers() {
+		for _, k := range d.stateMachine.Load().Keyspaces() {
+			i := k.Info()
+			// A superseded keyspace still names the copy that it was frozen for.
+			if i.FrozenForTargetID == 0 || i.Stage() == state.StageFrozenForDelete {
+				continue
+			}
+			target := catalog.KeyspaceByID(i.FrozenForTargetID)
+			if target == nil || target.Stage().IsProvisional() {
+				continue // the keyspace's move to another group is not complete yet
+			}
+			if stored := g.lookupKeyspaceInOwningGroup(target); stored.IsServable() {
+				stored.Tokens().CopyTokensFrom(k.Tokens())
+			} else {
+				incomplete = true
+			}
+		}
+	}
+	return incomplete
+}

@@ -84,7 +84,7 @@ func freeze(t *testing.T, before ...state.Command) frozenFixture {
 		f.must(c)
 	}
 	// Register the move as running, or the leader would abort it.
-	d.cfg.Groups.moveTracker.tryBeginMove(f.one.ID())
+	d.cfg.Groups.catalog.moves.tryBeginMove(f.one.ID())
 	f.must(state.NewMoveKeyspaceCommand(f.one.ID(), 2))
 	f.target = d.Machine().ReplacementKeyspace(f.one.ID()).ID()
 	f.must(state.NewFreezeKeyspaceCommand(f.one.ID(), f.target, true))

@@ -230,7 +230,7 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 	if err != nil {
 		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
-	if k.Info().ReplacesID == 0 {
+	if !k.Stage().IsDuplicate() {
 		return s.proposeImportStep(ctx, k, state.NewFinishImportCommand(k.ID()))
 	}
 	identity, err := s.importIdentity(ctx)

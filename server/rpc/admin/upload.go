@@ -59,7 +59,7 @@ func (s *KeyspacesServer) uploadErrorToGRPC(err error) error {
 		return rpcerr.ToGRPC(err)
 	case s.tenantRestore == nil:
 		return status.Errorf(codes.ResourceExhausted, "%v%s", err, s.softDeletedPurgeHint())
-	case slices.ContainsFunc(s.opts.Catalog.Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing }):
+	case slices.ContainsFunc(s.opts.Catalog.Keyspaces(), func(k *state.Keyspace) bool { return k.Stage().IsFilling() }):
 		// A restore through another member will soon free the space of the data that it replaces.
 		return errTemporarilyNoSpace
 	}

@@ -143,11 +143,11 @@ func (r *process) createKeyspace(filling bool) {
 	i.Settings.QuotaBytes = w.adminRand.Int64N(3)
 	end := func() {}
 	if filling {
-		end = r.all.BeginImport(i.Name)
+		end = r.all.Catalog().BeginImport(i.Name)
 	}
 	var made *state.Keyspace
 	r.request("create "+i.Name, func(ctx context.Context) (err error) {
-		made, err = r.all.CreateKeyspace(ctx, auth.Identity{}, i)
+		made, err = r.all.Catalog().CreateKeyspace(ctx, auth.Identity{}, i)
 		return err
 	}, func(err error) {
 		var k *keyspace
@@ -174,7 +174,7 @@ func (w *world) abortOrphanedImports() {
 		return
 	}
 	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 }) {
-		r.requestInLane(importsLane, "end imports", r.all.AbortOrphanedImports, func(error) {})
+		r.requestInLane(importsLane, "end imports", r.all.Catalog().AbortOrphanedImports, func(error) {})
 	}
 }
 
@@ -185,7 +185,7 @@ func (r *process) deleteKeyspace(k *keyspace) {
 		return
 	}
 	r.request("delete "+k.name, func(ctx context.Context) error {
-		return r.all.DeleteKeyspace(ctx, auth.Identity{}, s.ID())
+		return r.all.Catalog().DeleteKeyspace(ctx, auth.Identity{}, s.ID())
 	}, func(err error) {
 		if err == nil && k.deletedAt == 0 {
 			k.deletedAt = r.w.nextTimestamp()
@@ -201,7 +201,7 @@ func (r *process) runImport(k *keyspace, target *state.Keyspace, parts []state.I
 		next = state.NewImportRowsCommand(k.id, parts[0])
 	}
 	r.request("import "+k.name, func(ctx context.Context) error {
-		return r.all.ProposeImport(ctx, auth.Identity{}, target, next)
+		return r.all.Catalog().ProposeImport(ctx, auth.Identity{}, target, next)
 	}, func(err error) {
 		w := r.w
 		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrMalformedCommand)

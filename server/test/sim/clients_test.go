@@ -168,7 +168,7 @@ func (w *world) submit(r *process, o *op) {
 		return
 	}
 	known, asked := o.keyspace.inCatalog.opened != never, w.nextTimestamp()
-	r.request("find "+o.keyspace.name, func(ctx context.Context) error { return r.all.AwaitKeyspace(ctx, o.keyspace.name) }, func(err error) {
+	r.request("find "+o.keyspace.name, func(ctx context.Context) error { return r.all.Catalog().AwaitKeyspace(ctx, o.keyspace.name) }, func(err error) {
 		switch {
 		case err != nil:
 		case r.clientView(o.keyspace) != nil:

@@ -62,7 +62,7 @@
 //   - All of this holds in every keyspace, and no keyspace's values or leases appear in another. A keyspace
 //     accepts commands from the entry that opens it to the entry that deletes it, and accepts puts while it
 //     is below its quota. Its rows are removed after its deletion, and its ID is never reused. No client can
-//     use it after its deletion was acknowledged. A member finds it after Groups.AwaitKeyspace.
+//     use it after its deletion was acknowledged. A member finds it after Catalog.AwaitKeyspace.
 //   - Eventually, all groups have the members of the first group, even after changes that a crash
 //     interrupted. Each keyspace is in the group that the catalog names. Leaders are balanced across the
 //     members. No group removes a member that is still in the cluster.

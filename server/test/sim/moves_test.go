@@ -25,7 +25,7 @@ func (w *world) moveRandom() {
 	k, to := all[w.adminRand.IntN(len(all))], state.GroupID(1+w.adminRand.IntN(len(w.oracle.groups)))
 	w.moving = true
 	r.requestInLane(moveLane, fmt.Sprintf("move %s to group %d", k.name, to), func(ctx context.Context) error {
-		return r.all.MoveKeyspace(ctx, auth.Identity{}, k.name, to)
+		return r.all.Catalog().MoveKeyspace(ctx, auth.Identity{}, k.name, to)
 	}, func(error) {})
 }
 

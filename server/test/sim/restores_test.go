@@ -38,7 +38,7 @@ func (w *world) restoreRandom() {
 		}
 		return
 	}
-	(&restore{r: r, k: k, from: k.backup, end: r.all.BeginImport(k.name)}).begin()
+	(&restore{r: r, k: k, from: k.backup, end: r.all.Catalog().BeginImport(k.name)}).begin()
 }
 
 // takeBackup copies a keyspace from a member.
@@ -119,7 +119,7 @@ func (x *restore) step(name string, do func(context.Context) error, next func())
 func (x *restore) begin() {
 	w := x.r.w
 	x.step("begin the restore", func(ctx context.Context) (err error) {
-		x.target, err = x.r.all.BeginRestore(ctx, auth.Identity{}, x.k.name)
+		x.target, err = x.r.all.Catalog().BeginRestore(ctx, auth.Identity{}, x.k.name)
 		return err
 	}, func() {
 		if x.placement = w.oracle.placements[x.target.ID()]; x.placement == nil || x.placement.keyspace != x.k {
@@ -137,13 +137,13 @@ func (x *restore) fill(parts []state.ImportChunk) {
 		return
 	}
 	x.step("fill the target of the restore", func(ctx context.Context) error {
-		return x.r.all.ProposeImport(ctx, auth.Identity{}, x.target, state.NewImportRowsCommand(x.target.ID(), parts[0]))
+		return x.r.all.Catalog().ProposeImport(ctx, auth.Identity{}, x.target, state.NewImportRowsCommand(x.target.ID(), parts[0]))
 	}, func() { x.fill(parts[1:]) })
 }
 
 func (x *restore) finish() {
 	x.request("finish the restore", func(ctx context.Context) error {
-		return x.r.all.FinishRestore(ctx, auth.Identity{}, x.target)
+		return x.r.all.Catalog().FinishRestore(ctx, auth.Identity{}, x.target)
 	}, func(err error) {
 		switch {
 		case err == nil && x.placement.isPending():
@@ -164,7 +164,7 @@ func (x *restore) abandon() {
 		return
 	}
 	x.request("give up the restore", func(ctx context.Context) error {
-		return x.r.all.AbortRestore(ctx, x.target)
+		return x.r.all.Catalog().AbortRestore(ctx, x.target)
 	}, func(err error) {
 		if p := x.placement; err == nil && p != nil && !p.isPending() && p.inCatalog.deleted == never {
 			x.r.w.failf("member %d says that it has given up the restore%s, but it took effect", x.r.m.id, x.k)

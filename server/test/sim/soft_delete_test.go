@@ -164,7 +164,7 @@ func (r *process) softDelete(k *keyspace) {
 		return
 	}
 	r.request("retire "+k.name, func(ctx context.Context) error {
-		_, err := r.all.SoftDeleteKeyspace(ctx, auth.Identity{}, s.ID())
+		_, err := r.all.Catalog().SoftDeleteKeyspace(ctx, auth.Identity{}, s.ID())
 		return err
 	}, func(err error) {
 		if err == nil && k.deletedAt == 0 && k.inCatalog.softDeleted.last() {
@@ -183,13 +183,13 @@ func (w *world) undeleteRandom() {
 	if r == nil {
 		return
 	}
-	all := r.all.SoftDeletedKeyspaces()
+	all := r.all.Catalog().SoftDeletedKeyspaces()
 	if len(all) == 0 {
 		return
 	}
 	if w.adminRand.IntN(5) == 0 {
 		r.request("end a deleted keyspace", func(ctx context.Context) error {
-			_, err := r.all.PurgeSoftDeleted(ctx, true)
+			_, err := r.all.Catalog().PurgeSoftDeleted(ctx, true)
 			return err
 		}, func(error) {})
 		return
@@ -198,7 +198,7 @@ func (w *world) undeleteRandom() {
 	w.undeletes++
 	name := fmt.Sprint("back-", w.undeletes)
 	r.request(fmt.Sprintf("bring back %d as %s", id, name), func(ctx context.Context) error {
-		_, err := r.all.UndeleteKeyspace(ctx, auth.Identity{}, id, name)
+		_, err := r.all.Catalog().UndeleteKeyspace(ctx, auth.Identity{}, id, name)
 		return err
 	}, func(err error) {
 		if errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrNameUsedByDeletedKeyspace) {

@@ -19,27 +19,27 @@ const SoftDeleteRetention = 24 * time.Hour
 const peerCallLeaderTime = "keyspace/clock"
 
 // DeleteKeyspace permanently deletes a keyspace, even if the keyspace is moved concurrently.
-func (g *Groups) DeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID) error {
-	_, err := g.deleteKeyspace(ctx, caller, id, time.Time{})
+func (cat *Catalog) DeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID) error {
+	_, err := cat.deleteKeyspace(ctx, caller, id, time.Time{})
 	return err
 }
 
 // SoftDeleteKeyspace deletes a keyspace so that it can be undeleted until the returned time. If the cluster's feature
 // level does not support soft deletion, the keyspace is deleted permanently and the time is zero.
-func (g *Groups) SoftDeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID) (until time.Time, err error) {
+func (cat *Catalog) SoftDeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID) (until time.Time, err error) {
 	// Catch up first, because a lagging member may see an outdated feature level.
-	if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
+	if err := cat.first().ReadBarrier(ctx); err != nil {
 		return until, err
 	}
-	if g.Machine().FeatureLevel() < state.FeatureLevelSoftDelete {
-		return until, g.DeleteKeyspace(ctx, caller, id)
+	if cat.machine().FeatureLevel() < state.FeatureLevelSoftDelete {
+		return until, cat.DeleteKeyspace(ctx, caller, id)
 	}
-	resp, err := g.FirstDriver().callLeader(ctx, peerCallLeaderTime, nil)
+	resp, err := cat.first().callLeader(ctx, peerCallLeaderTime, nil)
 	if err != nil {
 		return until, err
 	}
 	now := time.UnixMilli(resp.LeaderTimeUnixMillis)
-	if soft, err := g.deleteKeyspace(ctx, caller, id, now); err != nil || !soft {
+	if soft, err := cat.deleteKeyspace(ctx, caller, id, now); err != nil || !soft {
 		return until, err
 	}
 	return now.Add(SoftDeleteRetention), nil
@@ -47,53 +47,53 @@ func (g *Groups) SoftDeleteKeyspace(ctx context.Context, caller auth.Identity, i
 
 // deleteKeyspace deletes a keyspace. If now is not zero and the keyspace is not being imported, it is
 // soft-deleted with that timestamp. Otherwise it is deleted permanently.
-func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, now time.Time) (soft bool, err error) {
+func (cat *Catalog) deleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, now time.Time) (soft bool, err error) {
 	// Catch up first, because a lagging member may not have the keyspace or its latest revision yet.
-	if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
+	if err := cat.first().ReadBarrier(ctx); err != nil {
 		return false, err
 	}
-	for origin := g.OriginalKeyspaceID(id); ; {
-		k := g.Machine().KeyspaceByOriginalID(origin)
+	for origin := cat.groups.OriginalKeyspaceID(id); ; {
+		k := cat.machine().KeyspaceByOriginalID(origin)
 		if k == nil {
 			return false, state.ErrKeyspaceNotFound
 		}
-		d := g.driverForKeyspace(k)
+		d := cat.groups.driverForKeyspace(k)
 		// Wait for the keyspace and retry if this member has not opened its Raft group yet, or if that group
 		// has not yet applied a recent undelete of the keyspace.
-		if d == nil || !now.IsZero() && k.Stage() != state.StageImporting && !g.lookupKeyspaceInOwningGroup(k).HasKeyStore() {
-			if _, err := g.ensureKeyspaceInGroup(ctx, k); err != nil {
+		if d == nil || !now.IsZero() && k.Stage() != state.StageImporting && !cat.groups.lookupKeyspaceInOwningGroup(k).HasKeyStore() {
+			if _, err := cat.ensureKeyspaceInGroup(ctx, k); err != nil {
 				return false, err
 			}
 			continue
 		}
-		err := d.prepareKeyspaceDeletion(ctx, k, !now.IsZero())
+		err := prepareKeyspaceDeletion(ctx, d, k, !now.IsZero())
 		switch {
 		case err == nil:
-		case !g.lookupKeyspaceInOwningGroup(k).HasKeyStore():
+		case !cat.groups.lookupKeyspaceInOwningGroup(k).HasKeyStore():
 			return false, err
 		default:
 			// The keyspace's group could not confirm its latest revision. Delete the keyspace anyway, and
 			// record the last revision that this member knows.
 			d.cfg.Logger.Warn("deleting a keyspace without confirming its latest revision", "keyspace", k.Info().Name, "error", err)
 		}
-		c := g.newDeleteKeyspaceCommand(k, now)
+		c := cat.newDeleteKeyspaceCommand(k, now)
 		c.Caller = caller
 		abortsImport := c.Kind == state.KindImportAbort
 		// Check admin permission here, because the state machine does not check it for the command that
 		// aborts an import.
-		if err := g.Machine().Auth().CheckAdmin(caller); abortsImport && err != nil {
+		if err := cat.machine().Auth().CheckAdmin(caller); abortsImport && err != nil {
 			return false, err
 		}
-		err = g.FirstDriver().proposeAndCheckResult(ctx, c)
+		err = cat.first().proposeAndCheckResult(ctx, c)
 		if errors.Is(err, state.ErrKeyspaceNotFound) {
 			// The deletion failed because the keyspace changed concurrently. Retry if its import has finished
 			// or if it has moved to another group, which gives it a new ID. Otherwise keep the error, even if
 			// another client has deleted and then undeleted the keyspace.
-			if now := g.Machine().KeyspaceByOriginalID(origin); now != nil && (abortsImport || now.ID() != k.ID()) {
+			if now := cat.machine().KeyspaceByOriginalID(origin); now != nil && (abortsImport || now.ID() != k.ID()) {
 				continue
 			}
 		}
-		soft = !g.Machine().IsPermanentlyDeleted(k.ID())
+		soft = !cat.machine().IsPermanentlyDeleted(k.ID())
 		if err != nil || k.Info().Group == 0 {
 			return soft, err
 		}
@@ -101,7 +101,7 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		// keyspace. Until then, a member with an outdated catalog can still serve the keyspace. A failure is
 		// therefore reported to the client, although the group's leader completes the deletion later.
 		// ErrKeyspaceNotFound is not a failure: it means that the keyspace was undeleted in the meantime.
-		err = g.commitStep(ctx, d, k.ID(), stepSoftDelete, stepRemove)
+		err = cat.commitStep(ctx, d, k.ID(), stepSoftDelete, stepRemove)
 		if err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
 			return soft, fmt.Errorf("commit the deletion in group %d: %w", d.cfg.GroupID, err)
 		}
@@ -113,7 +113,7 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 // group, so that the deletion can record its latest revision. For a soft deletion it also freezes the
 // keyspace, so that no lease expires while clients cannot renew it. If the deletion then fails, the group's
 // leader unfreezes the keyspace.
-func (d *Driver) prepareKeyspaceDeletion(ctx context.Context, k *state.Keyspace, soft bool) error {
+func prepareKeyspaceDeletion(ctx context.Context, d *Driver, k *state.Keyspace, soft bool) error {
 	if d.isFirstGroup() {
 		return nil
 	}
@@ -128,30 +128,30 @@ func (d *Driver) prepareKeyspaceDeletion(ctx context.Context, k *state.Keyspace,
 
 // newDeleteKeyspaceCommand returns the command that deletes a keyspace from the catalog. Unless now is zero,
 // it is a soft deletion with that timestamp.
-func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) state.Command {
-	rev, stored := int64(0), g.lookupKeyspaceInOwningGroup(k)
+func (cat *Catalog) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) state.Command {
+	rev, stored := int64(0), cat.groups.lookupKeyspaceInOwningGroup(k)
 	if stored.HasKeyStore() {
 		rev = stored.KV().Rev()
 	}
 	switch {
-	case k.Stage() == state.StageImporting && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
+	case k.Stage() == state.StageImporting && cat.machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
 		// The keyspace is still being imported, so abort the import. Unlike a deletion, the abort fails if
 		// the import finishes first. The caller then retries with a normal deletion, which records the last
 		// revision that clients may have seen.
 		return state.NewAbortImportCommand(k.ID())
 	case !now.IsZero() && k.Stage() != state.StageImporting:
 		return state.NewSoftDeleteKeyspaceCommand(k.ID(), rev, now)
-	case stored.HasKeyStore() && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
+	case stored.HasKeyStore() && cat.machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
 		return state.NewDeleteKeyspaceAtRevCommand(k.ID(), rev)
 	}
 	return state.NewDeleteKeyspaceCommand(k.ID())
 }
 
 // SoftDeletedKeyspaces lists the soft-deleted keyspaces in the order of their deletion.
-func (g *Groups) SoftDeletedKeyspaces() (all []raftgroup.SoftDeletedKeyspace) {
-	for _, k := range g.Machine().SoftDeletedKeyspaces() {
+func (cat *Catalog) SoftDeletedKeyspaces() (all []raftgroup.SoftDeletedKeyspace) {
+	for _, k := range cat.machine().SoftDeletedKeyspaces() {
 		r := raftgroup.SoftDeletedKeyspace{KeyspaceInfo: *k.Info(), PurgeAt: time.UnixMilli(k.Info().DeletedAtUnixMillis).Add(SoftDeleteRetention)}
-		if d := g.driverForKeyspace(k); d != nil {
+		if d := cat.groups.driverForKeyspace(k); d != nil {
 			m := d.stateMachine.Load()
 			stored := m.SoftDeletedKeyspaceByID(k.ID())
 			// Fall back to the live keyspace, since this member may not have applied the soft deletion yet in
@@ -170,45 +170,47 @@ func (g *Groups) SoftDeletedKeyspaces() (all []raftgroup.SoftDeletedKeyspace) {
 
 // LastKeyspaceDeletionIndex returns the Raft index at which a keyspace was last deleted from the catalog; see
 // state.Machine.LastKeyspaceDeletionIndex.
-func (g *Groups) LastKeyspaceDeletionIndex() uint64 { return g.Machine().LastKeyspaceDeletionIndex() }
+func (cat *Catalog) LastKeyspaceDeletionIndex() uint64 {
+	return cat.machine().LastKeyspaceDeletionIndex()
+}
 
 // UndeleteKeyspace restores a soft-deleted keyspace under the given name.
-func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error) {
-	deleted := g.Machine().SoftDeletedKeyspaceByID(id)
+func (cat *Catalog) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error) {
+	deleted := cat.machine().SoftDeletedKeyspaceByID(id)
 	if deleted == nil {
 		return nil, state.ErrKeyspaceNotFound
 	}
 	// Before undeleting, make sure that the Raft group that stores the keyspace has applied the soft
 	// deletion. Otherwise that group could miss both changes, and would keep the keyspace's old name.
 	if deleted.Info().Group != 0 {
-		d := g.driverForKeyspace(deleted)
+		d := cat.groups.driverForKeyspace(deleted)
 		if d == nil {
 			return nil, errGroupNotOpen
 		}
-		if err := g.commitStep(ctx, d, id, stepSoftDelete); err != nil {
+		if err := cat.commitStep(ctx, d, id, stepSoftDelete); err != nil {
 			return nil, err
 		}
 	}
 	c := state.NewUndeleteKeyspaceCommand(id, name)
 	c.Caller = caller
-	if err := g.FirstDriver().proposeAndCheckResult(ctx, c); err != nil {
+	if err := cat.first().proposeAndCheckResult(ctx, c); err != nil {
 		return nil, err
 	}
-	k := g.Machine().KeyspaceByID(id)
+	k := cat.machine().KeyspaceByID(id)
 	if k == nil {
 		return nil, state.ErrKeyspaceNotFound // another client has already deleted the keyspace again
 	}
 	if k.Info().Group == 0 {
 		return k, nil
 	}
-	return g.ensureKeyspaceInGroup(ctx, k)
+	return cat.ensureKeyspaceInGroup(ctx, k)
 }
 
 // PurgeKeyspace permanently deletes a soft-deleted keyspace.
-func (g *Groups) PurgeKeyspace(ctx context.Context, id state.KeyspaceID) error {
-	k := g.Machine().SoftDeletedKeyspaceByID(id)
+func (cat *Catalog) PurgeKeyspace(ctx context.Context, id state.KeyspaceID) error {
+	k := cat.machine().SoftDeletedKeyspaceByID(id)
 	if k == nil {
 		return state.ErrKeyspaceNotFound
 	}
-	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewPurgeKeyspaceCommand(k.Info()))
+	return cat.first().proposeAndCheckResult(ctx, state.NewPurgeKeyspaceCommand(k.Info()))
 }

@@ -62,7 +62,7 @@ func TestAbortOrphanedImports(t *testing.T) {
 				t.Fatal(err)
 			}
 			deleted := func() bool {
-				if err := d.cfg.Groups.AbortOrphanedImports(t.Context()); err != nil {
+				if err := d.cfg.Groups.Catalog().AbortOrphanedImports(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 				return d.Machine().KeyspaceByName("one") == nil

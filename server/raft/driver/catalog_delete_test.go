@@ -76,7 +76,7 @@ func TestLateDeletionSparesUndeletedKeyspace(t *testing.T) {
 	if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 		t.Fatal(err)
 	}
-	k, err := groups.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
+	k, err := groups.catalog.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,20 +84,20 @@ func TestLateDeletionSparesUndeletedKeyspace(t *testing.T) {
 	if r, _, err := groups.KeyspaceHandle(k).Propose(t.Context(), write); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	if _, err := groups.SoftDeleteKeyspace(t.Context(), caller, id); err != nil {
+	if _, err := groups.Catalog().SoftDeleteKeyspace(t.Context(), caller, id); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := groups.UndeleteKeyspace(t.Context(), caller, id, "one"); err != nil {
+	if _, err := groups.Catalog().UndeleteKeyspace(t.Context(), caller, id, "one"); err != nil {
 		t.Fatal(err)
 	}
-	err = groups.commitStep(t.Context(), groups.DriverByID(2), id, stepSoftDelete, stepRemove)
+	err = groups.catalog.commitStep(t.Context(), groups.DriverByID(2), id, stepSoftDelete, stepRemove)
 	if !errors.Is(err, state.ErrKeyspaceNotFound) {
 		t.Errorf("got %v", err)
 	}
 	if k := groups.DriverByID(2).Machine().KeyspaceByID(id); k == nil || k.KV().Rev() != 2 {
 		t.Fatal("the keyspace was deleted")
 	}
-	if err := groups.DeleteKeyspace(t.Context(), caller, id); err != nil {
+	if err := groups.Catalog().DeleteKeyspace(t.Context(), caller, id); err != nil {
 		t.Fatal(err)
 	}
 	if groups.DriverByID(2).Machine().KeyspaceByID(id) != nil {
@@ -130,11 +130,11 @@ func TestSoftDeletedKeyspacesExpire(t *testing.T) {
 	}{{0, 3}, {minSoftDeleteAgeBeforePurge - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1}, {day - 9*time.Hour, 1}, {time.Hour, 0}} {
 		clock.ahead.Add(int64(step.later))
 		for range 3 {
-			if _, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false); err != nil {
+			if _, err := d.cfg.Groups.Catalog().PurgeSoftDeleted(t.Context(), false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if left := d.cfg.Groups.SoftDeletedKeyspaces(); len(left) != step.left {
+		if left := d.cfg.Groups.Catalog().SoftDeletedKeyspaces(); len(left) != step.left {
 			t.Errorf("after another %v, left are %v, want %d", step.later, left, step.left)
 		}
 	}
@@ -159,13 +159,13 @@ func TestFutureDatedDeletionExpires(t *testing.T) {
 		if err := d.proposeAndCheckResult(t.Context(), state.NewSoftDeleteKeyspaceCommand(d.Machine().KeyspaceByName(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
 			t.Fatal(err)
 		}
-		if ended, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false); ended || err != nil {
+		if ended, err := d.cfg.Groups.Catalog().PurgeSoftDeleted(t.Context(), false); ended || err != nil {
 			t.Fatal(ended, err)
 		}
 		clock.ahead.Add(int64(SoftDeleteRetention / 2))
 	}
-	ended, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false)
-	if left := d.cfg.Groups.SoftDeletedKeyspaces(); !ended || err != nil || len(left) != 1 || left[0].Name != "young" {
+	ended, err := d.cfg.Groups.Catalog().PurgeSoftDeleted(t.Context(), false)
+	if left := d.cfg.Groups.Catalog().SoftDeletedKeyspaces(); !ended || err != nil || len(left) != 1 || left[0].Name != "young" {
 		t.Errorf("left are %v, %v", left, err)
 	}
 }
@@ -205,13 +205,13 @@ func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
 func TestDeletionRacesWithImport(t *testing.T) {
 	d := newDriverWithSecondGroup(t)
 	groups, caller := d.cfg.Groups, auth.Identity{}
-	defer groups.BeginImport("one")()
-	k, err := groups.CreateKeyspace(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
+	defer groups.Catalog().BeginImport("one")()
+	k, err := groups.Catalog().CreateKeyspace(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	late := groups.newDeleteKeyspaceCommand(k, time.Time{})
-	if err := groups.finishKeyspaceImport(t.Context(), caller, k, 0); err != nil {
+	late := groups.catalog.newDeleteKeyspaceCommand(k, time.Time{})
+	if err := groups.catalog.finishKeyspaceImport(t.Context(), caller, k, 0); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.proposeAndCheckResult(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || d.Machine().KeyspaceByName("one") == nil {
@@ -230,12 +230,12 @@ func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
 			if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 				t.Fatal(err)
 			}
-			k, err := groups.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
+			k, err := groups.catalog.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
 			if err != nil {
 				t.Fatal(err)
 			}
 			groups.DriverByID(2).raftGroup.Proposals.Stop()
-			if _, err := groups.deleteKeyspace(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, raftgroup.ErrStopped) {
+			if _, err := groups.catalog.deleteKeyspace(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, raftgroup.ErrStopped) {
 				t.Errorf("got %v, want %v", err, raftgroup.ErrStopped)
 			}
 		})

@@ -11,12 +11,12 @@ import (
 // BeginRestore creates the target keyspace that will replace the named one. ProposeImport fills the target
 // from a backup, and FinishRestore switches clients to it. As for an import, the caller must call BeginImport
 // first.
-func (g *Groups) BeginRestore(ctx context.Context, caller auth.Identity, name string) (target *state.Keyspace, err error) {
-	first := g.FirstDriver()
+func (cat *Catalog) BeginRestore(ctx context.Context, caller auth.Identity, name string) (target *state.Keyspace, err error) {
+	first := cat.first()
 	if err := first.ReadBarrier(ctx); err != nil {
 		return nil, err
 	}
-	source := g.Machine().KeyspaceByName(name)
+	source := cat.machine().KeyspaceByName(name)
 	if source == nil {
 		return nil, state.ErrKeyspaceNotFound
 	}
@@ -25,10 +25,10 @@ func (g *Groups) BeginRestore(ctx context.Context, caller auth.Identity, name st
 	if err := first.proposeAndCheckResult(ctx, c); err != nil {
 		return nil, err
 	}
-	if target = g.Machine().ReplacementKeyspace(source.ID()); target == nil {
+	if target = cat.machine().ReplacementKeyspace(source.ID()); target == nil {
 		return nil, state.ErrKeyspaceNotFound // the restore has already been aborted
 	}
-	if m := g.newKeyspaceMove(target, caller); m.targetDriver == nil {
+	if m := cat.newKeyspaceMove(target, caller); m.targetDriver == nil {
 		return target, errGroupNotOpen
 	} else if !m.targetDriver.isFirstGroup() {
 		return target, m.createTargetKeyspace(ctx)
@@ -38,8 +38,8 @@ func (g *Groups) BeginRestore(ctx context.Context, caller auth.Identity, name st
 
 // FinishRestore replaces the existing keyspace with target, which has been filled from a backup. The revision
 // is bumped, so that all revisions that clients have seen before appear to be compacted.
-func (g *Groups) FinishRestore(ctx context.Context, caller auth.Identity, target *state.Keyspace) error {
-	m := g.newKeyspaceMove(target, caller)
+func (cat *Catalog) FinishRestore(ctx context.Context, caller auth.Identity, target *state.Keyspace) error {
+	m := cat.newKeyspaceMove(target, caller)
 	if m.source == nil || !m.source.IsServable() {
 		return state.ErrKeyspaceNotFound
 	}
@@ -58,21 +58,23 @@ func (g *Groups) FinishRestore(ctx context.Context, caller auth.Identity, target
 	if err := source.Replication().CheckWritable(); err != nil {
 		return err
 	}
-	if err := m.targetDriver.finishImportAndBumpRevision(ctx, caller, target.ID(), source.KV().Rev()); err != nil {
+	if err := finishImportAndBumpRevision(ctx, m.targetDriver, caller, target.ID(), source.KV().Rev()); err != nil {
 		return err
 	}
-	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(target.ID(), m.raftTermOffsetAfterMove()))
+	return cat.first().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(target.ID(), m.raftTermOffsetAfterMove()))
 }
 
 // AbortRestore deletes the target of a failed restore, which leaves the source keyspace unchanged.
-func (g *Groups) AbortRestore(ctx context.Context, target *state.Keyspace) error {
-	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(target.ID()))
+func (cat *Catalog) AbortRestore(ctx context.Context, target *state.Keyspace) error {
+	return cat.first().proposeAndCheckResult(ctx, state.NewAbortImportCommand(target.ID()))
 }
 
 // finishImportAndBumpRevision finishes the import of a keyspace, so that it can serve clients. If rev is not 0, it
 // first bumps the keyspace's revision above rev, because clients may have seen revisions up to rev under the
 // same name.
-func (d *Driver) finishImportAndBumpRevision(ctx context.Context, caller auth.Identity, id state.KeyspaceID, rev int64) error {
+func finishImportAndBumpRevision(
+	ctx context.Context, d *Driver, caller auth.Identity, id state.KeyspaceID, rev int64,
+) error {
 	c := state.NewFinishImportCommand(id)
 	c.Caller = caller
 	if rev == 0 {
@@ -98,10 +100,10 @@ var errGroupNotOpen = errors.New("this member has not opened the group yet")
 
 // newKeyspaceMove returns the keyspaceMove for a keyspace restore, which reuses the code for keyspace moves.
 // target holds the restored data, and the move's source is the existing keyspace that target will replace.
-func (g *Groups) newKeyspaceMove(target *state.Keyspace, caller auth.Identity) *keyspaceMove {
-	m := &keyspaceMove{groups: g, caller: caller, target: target, targetDriver: g.driverForKeyspace(target)}
-	if m.source = g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(target.Info().ReplacesID)); m.source != nil {
-		m.sourceDriver = g.driverForKeyspace(m.source)
+func (cat *Catalog) newKeyspaceMove(target *state.Keyspace, caller auth.Identity) *keyspaceMove {
+	m := &keyspaceMove{catalog: cat, caller: caller, target: target, targetDriver: cat.groups.driverForKeyspace(target)}
+	if m.source = cat.groups.lookupKeyspaceInOwningGroup(cat.machine().KeyspaceByID(target.Info().ReplacesID)); m.source != nil {
+		m.sourceDriver = cat.groups.driverForKeyspace(m.source)
 	}
 	return m
 }

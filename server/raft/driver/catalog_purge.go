@@ -50,15 +50,15 @@ func (s *softDeletionTracker) observeDeletions(all []*state.Keyspace, now time.T
 // PurgeSoftDeleted permanently deletes at most one soft-deleted keyspace, and is called periodically. The
 // leader of the first Raft group purges a keyspace whose retention period has expired. In addition, any
 // member that is low on space purges the keyspace that was deleted first.
-func (g *Groups) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged bool, err error) {
-	all, first := g.Machine().SoftDeletedKeyspaces(), g.FirstDriver()
+func (cat *Catalog) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged bool, err error) {
+	all, first := cat.machine().SoftDeletedKeyspaces(), cat.first()
 	if len(all) == 0 {
 		return false, nil
 	}
 	now := first.cfg.Runtime.Now()
-	next, expired := findExpiredSoftDeletion(all, g.softDeletionTracker.observeDeletions(all, now), now)
+	next, expired := findExpiredSoftDeletion(all, cat.softDeletions.observeDeletions(all, now), now)
 	if expired = expired && first.raftGroup.Status().IsLeader(); !expired {
-		if !lowOnSpace || g.isReclaimingSpace() {
+		if !lowOnSpace || cat.isReclaimingSpace() {
 			return false, nil
 		}
 		next = all[0].Info()
@@ -85,9 +85,9 @@ func findExpiredSoftDeletion(all []*state.Keyspace, observedFor []time.Duration,
 }
 
 // isReclaimingSpace reports whether this member is still removing the rows of deleted keyspaces.
-func (g *Groups) isReclaimingSpace() bool {
-	catalog := g.Machine()
-	for _, d := range g.Drivers() {
+func (cat *Catalog) isReclaimingSpace() bool {
+	catalog := cat.machine()
+	for _, d := range cat.groups.Drivers() {
 		m := d.stateMachine.Load()
 		if m.IsPurgingKeyspaces() {
 			return true

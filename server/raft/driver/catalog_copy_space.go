@@ -12,23 +12,23 @@ import (
 
 // checkSpaceForKeyspaceCopy returns state.ErrNoSpaceForKeyspaceCopy if this member has too little quota or
 // disk space left to write the next chunk of the move, import or restore that is filling keyspace k.
-func (g *Groups) checkSpaceForKeyspaceCopy(k *state.Keyspace) error {
-	return g.checkCopyAgainst(g.copySpace(), k)
+func (cat *Catalog) checkSpaceForKeyspaceCopy(k *state.Keyspace) error {
+	return cat.checkCopyAgainst(cat.copySpace(), k)
 }
 
-func (g *Groups) checkCopyAgainst(space copyspace.Member, k *state.Keyspace) error {
-	m, op := g.Machine(), copyspace.Import
+func (cat *Catalog) checkCopyAgainst(space copyspace.Member, k *state.Keyspace) error {
+	m, op := cat.machine(), copyspace.Import
 	if m.IsRestoreTarget(k) {
 		op = copyspace.Restore
 	}
 	return space.Check(op, m.Size().QuotaUsageBytes())
 }
 
-func (g *Groups) copySpace() copyspace.Member {
-	cfg := &g.FirstDriver().cfg
+func (cat *Catalog) copySpace() copyspace.Member {
+	cfg := &cat.first().cfg
 	space := copyspace.Member{
 		QuotaBytes:     -1,
-		HasSoftDeleted: func() bool { return len(g.Machine().SoftDeletedKeyspaces()) > 0 },
+		HasSoftDeleted: func() bool { return len(cat.machine().SoftDeletedKeyspaces()) > 0 },
 		CheckFreeSpace: cfg.CheckFreeSpace,
 	}
 	if cfg.QuotaBytes != nil {
@@ -39,24 +39,24 @@ func (g *Groups) copySpace() copyspace.Member {
 
 // AbortKeyspaceCopiesIfFull aborts the keyspace moves, imports and restores that this member has too little
 // space for. It is called periodically.
-func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
+func (cat *Catalog) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 	// Lower feature levels have no command for aborting a copy.
-	if g.Machine().FeatureLevel() < state.FeatureLevelRaftGroups {
+	if cat.machine().FeatureLevel() < state.FeatureLevelRaftGroups {
 		return nil
 	}
-	space := g.copySpace()
+	space := cat.copySpace()
 	space.Periodic = true
-	for _, k := range g.Machine().Keyspaces() {
+	for _, k := range cat.machine().Keyspaces() {
 		if !k.Stage().IsProvisional() || k.Stage() == state.StageSuperseded {
 			continue
 		}
-		full := g.checkCopyAgainst(space, k)
+		full := cat.checkCopyAgainst(space, k)
 		if full == nil {
 			continue
 		}
-		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
+		err := cat.first().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
 		if err == nil {
-			g.FirstDriver().cfg.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
+			cat.first().cfg.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
 		} else if !errors.Is(err, state.ErrKeyspaceNotFound) {
 			// ErrKeyspaceNotFound is ignored, because it means that the copy has completed or was already
 			// aborted.
@@ -68,6 +68,6 @@ func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 
 // IsCopyingKeyspace reports whether an extra copy of a keyspace is taking up space. That is the case during a
 // keyspace move, import or restore, and afterwards until the first Raft group has removed the old copy.
-func (g *Groups) IsCopyingKeyspace() bool {
-	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Stage().IsProvisional() })
+func (cat *Catalog) IsCopyingKeyspace() bool {
+	return slices.ContainsFunc(cat.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Stage().IsProvisional() })
 }

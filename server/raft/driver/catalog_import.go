@@ -44,8 +44,8 @@ type keyspaceImportTracker struct {
 
 // BeginImport registers that this member is about to create and import the named keyspace. If the import is
 // incomplete when end is called, the keyspace is deleted.
-func (g *Groups) BeginImport(name string) (end func()) {
-	i := &g.importTracker
+func (cat *Catalog) BeginImport(name string) (end func()) {
+	i := &cat.imports
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.localImportCountByName == nil {
@@ -72,59 +72,59 @@ func (i *keyspaceImportTracker) importingKeyspaceNames() []string {
 // AbortOrphanedImports deletes the keyspaces of unfinished imports and restores that no member is running any
 // more. It acts only on the leader of the first group. It is called periodically, and must not be called
 // concurrently.
-func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
-	unfinished := g.unfinishedImports()
+func (cat *Catalog) AbortOrphanedImports(ctx context.Context) error {
+	unfinished := cat.unfinishedImports()
 	if len(unfinished) == 0 {
-		g.importTracker.lastActiveAtByKeyspace = nil
+		cat.imports.lastActiveAtByKeyspace = nil
 		return nil
 	}
-	active := g.queryActiveImports(ctx)
-	now, lastActive := g.FirstDriver().cfg.Runtime.Now(), map[state.KeyspaceID]time.Time{}
+	active := cat.queryActiveImports(ctx)
+	now, lastActive := cat.first().cfg.Runtime.Now(), map[state.KeyspaceID]time.Time{}
 	var errs []error
 	for _, k := range unfinished {
-		last, known := g.importTracker.lastActiveAtByKeyspace[k.ID()]
+		last, known := cat.imports.lastActiveAtByKeyspace[k.ID()]
 		if !known || active.mayBeImportingKeyspace(k.Info().Name) {
 			last = now
 		}
 		lastActive[k.ID()] = last
-		if active.mayBeImportingKeyspace(k.Info().Name) || active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !g.isRestoreInFinalPhase(k) {
+		if active.mayBeImportingKeyspace(k.Info().Name) || active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !cat.isRestoreInFinalPhase(k) {
 			continue
 		}
 		// Aborting the import deletes the keyspace from the cluster's catalog. The leader of the Raft group
 		// that stores the keyspace then removes its data.
-		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
+		err := cat.first().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
 		if err == nil && k.Stage().IsDuplicate() {
-			g.FirstDriver().cfg.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged", "keyspace", k.Info().Name)
+			cat.first().cfg.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged", "keyspace", k.Info().Name)
 		} else if err == nil {
-			g.FirstDriver().cfg.Logger.Warn("deleted a keyspace whose import did not finish", "keyspace", k.Info().Name)
+			cat.first().cfg.Logger.Warn("deleted a keyspace whose import did not finish", "keyspace", k.Info().Name)
 		} else if !errors.Is(err, state.ErrKeyspaceNotFound) {
 			// ErrKeyspaceNotFound is ignored, because it means that the import has completed or the keyspace is
 			// already deleted.
 			errs = append(errs, err)
 		}
 	}
-	g.importTracker.lastActiveAtByKeyspace = lastActive
+	cat.imports.lastActiveAtByKeyspace = lastActive
 	return errors.Join(errs...)
 }
 
 // isRestoreInFinalPhase reports whether the restore that is filling target has reached its last phase, in
 // which the keyspace to be replaced is frozen and rejects writes.
-func (g *Groups) isRestoreInFinalPhase(target *state.Keyspace) bool {
-	source := g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(target.Info().ReplacesID))
+func (cat *Catalog) isRestoreInFinalPhase(target *state.Keyspace) bool {
+	source := cat.groups.lookupKeyspaceInOwningGroup(cat.machine().KeyspaceByID(target.Info().ReplacesID))
 	return target.Stage().IsDuplicate() && source != nil && source.Info().FrozenForTargetID == target.ID()
 }
 
 // unfinishedImports returns the keyspaces that are being imported or restored. It returns nil if this member
 // is not the leader of the first Raft group, or if the cluster's feature level is too low for aborting
 // imports.
-func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
-	m := g.Machine()
-	if !g.FirstDriver().raftGroup.Status().IsLeader() || m.FeatureLevel() < state.FeatureLevelRaftGroups {
-		g.importTracker.lastCatalogVersionWithoutImports = catalogVersions{}
+func (cat *Catalog) unfinishedImports() (unfinished []*state.Keyspace) {
+	m := cat.machine()
+	if !cat.first().raftGroup.Status().IsLeader() || m.FeatureLevel() < state.FeatureLevelRaftGroups {
+		cat.imports.lastCatalogVersionWithoutImports = catalogVersions{}
 		return nil
 	}
 	version := catalogVersions{firstGroupStateMachine: m, firstGroupChangeCount: m.CatalogChangeCount()}
-	if g.importTracker.lastCatalogVersionWithoutImports == version {
+	if cat.imports.lastCatalogVersionWithoutImports == version {
 		return nil
 	}
 	for _, k := range m.Keyspaces() {
@@ -134,7 +134,7 @@ func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 		}
 	}
 	if len(unfinished) == 0 {
-		g.importTracker.lastCatalogVersionWithoutImports = version
+		cat.imports.lastCatalogVersionWithoutImports = version
 	}
 	return unfinished
 }
@@ -152,11 +152,11 @@ func (a *activeImports) mayBeImportingKeyspace(name string) bool {
 	return a.anyMemberTooOld || slices.Contains(a.keyspaceNames, name)
 }
 
-func (g *Groups) queryActiveImports(ctx context.Context) activeImports {
+func (cat *Catalog) queryActiveImports(ctx context.Context) activeImports {
 	ctx, cancel := context.WithTimeout(ctx, listImportsTimeout)
 	defer cancel()
-	first := g.FirstDriver()
-	all := activeImports{keyspaceNames: g.importTracker.importingKeyspaceNames()}
+	first := cat.first()
+	all := activeImports{keyspaceNames: cat.imports.importingKeyspaceNames()}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range first.stateMachine.Load().Members() {

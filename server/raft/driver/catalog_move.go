@@ -94,19 +94,19 @@ type keyspaceMoveRequest struct {
 }
 
 // MoveKeyspace moves a keyspace to another group while it stays online, and returns when the move is complete.
-func (g *Groups) MoveKeyspace(ctx context.Context, caller auth.Identity, name string, to state.GroupID) error {
-	first := g.FirstDriver()
+func (cat *Catalog) MoveKeyspace(ctx context.Context, caller auth.Identity, name string, to state.GroupID) error {
+	first := cat.first()
 	if err := first.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	k := g.Machine().KeyspaceByName(name)
+	k := cat.machine().KeyspaceByName(name)
 	if k == nil {
 		return state.ErrKeyspaceNotFound
 	}
 	if max(k.Info().Group, state.FirstGroup) == to {
 		return nil
 	}
-	source, origin := k.ID(), g.OriginalKeyspaceID(k.ID())
+	source, origin := k.ID(), cat.groups.OriginalKeyspaceID(k.ID())
 	body, err := json.Marshal(keyspaceMoveRequest{caller, source, to})
 	if err != nil {
 		return err
@@ -118,20 +118,20 @@ func (g *Groups) MoveKeyspace(ctx context.Context, caller auth.Identity, name st
 		if err := first.sleep(ctx, first.cfg.TickInterval); err != nil {
 			return err
 		}
-		c := g.Machine().KeyspaceByOriginalID(origin)
+		c := cat.machine().KeyspaceByOriginalID(origin)
 		switch {
 		case c == nil:
 			return state.ErrKeyspaceNotFound
 		case c.ID() != source:
 			return nil
-		case g.Machine().ReplacementKeyspace(source) == nil:
+		case cat.machine().ReplacementKeyspace(source) == nil:
 			// This member sees no keyspace move in progress, but its state may be stale. Catch up with the
 			// leader to find out whether the move is still running, has completed, or was aborted.
 			if err := first.ReadBarrier(ctx); err != nil {
 				return err
 			}
-			if c := g.Machine().KeyspaceByOriginalID(origin); c != nil && c.ID() == source && g.Machine().ReplacementKeyspace(source) == nil {
-				return first.fetchMoveError(ctx, source)
+			if c := cat.machine().KeyspaceByOriginalID(origin); c != nil && c.ID() == source && cat.machine().ReplacementKeyspace(source) == nil {
+				return cat.fetchMoveError(ctx, source)
 			}
 		}
 	}
@@ -140,8 +140,9 @@ func (g *Groups) MoveKeyspace(ctx context.Context, caller auth.Identity, name st
 // fetchMoveError asks the leader why a keyspace move was aborted. It returns the leader's error if the cause
 // was a lack of space. Otherwise it returns ErrMoveFailed, also if the leader has changed or is too old to
 // know the request.
-func (d *Driver) fetchMoveError(ctx context.Context, source state.KeyspaceID) error {
-	if _, err := d.callLeader(ctx, peerCallGetMoveError, fmt.Append(nil, uint32(source))); errors.Is(err, state.ErrNoSpaceForKeyspaceCopy) {
+func (cat *Catalog) fetchMoveError(ctx context.Context, source state.KeyspaceID) error {
+	_, err := cat.first().callLeader(ctx, peerCallGetMoveError, fmt.Append(nil, uint32(source)))
+	if errors.Is(err, state.ErrNoSpaceForKeyspaceCopy) {
 		return err
 	}
 	return ErrMoveFailed
@@ -149,25 +150,25 @@ func (d *Driver) fetchMoveError(ctx context.Context, source state.KeyspaceID) er
 
 // beginKeyspaceMove starts a keyspace move, and runs on the leader of the first Raft group. It returns once
 // the target keyspace is in the catalog, and copies the data in the background.
-func (d *Driver) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest) error {
-	g := d.cfg.Groups
-	if !g.moveTracker.tryBeginMove(r.KeyspaceID) {
+func (cat *Catalog) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest) error {
+	d := cat.first()
+	if !cat.moves.tryBeginMove(r.KeyspaceID) {
 		return state.ErrKeyspaceMoving
 	}
 	c := state.NewMoveKeyspaceCommand(r.KeyspaceID, r.TargetGroupID)
 	c.Caller = r.Caller
 	if err := d.proposeAndCheckResult(ctx, c); err != nil {
-		g.moveTracker.endMove(r.KeyspaceID)
+		cat.moves.endMove(r.KeyspaceID)
 		if errors.Is(err, state.ErrFeatureLevelTooLow) {
 			return state.ErrGroupNotFound // a cluster at such a level has only the first group
 		}
 		return err
 	}
-	m := &keyspaceMove{groups: g, caller: r.Caller, source: g.lookupKeyspaceInOwningGroup(g.Machine().KeyspaceByID(r.KeyspaceID)), target: g.Machine().ReplacementKeyspace(r.KeyspaceID)}
+	m := &keyspaceMove{catalog: cat, caller: r.Caller, source: cat.groups.lookupKeyspaceInOwningGroup(cat.machine().KeyspaceByID(r.KeyspaceID)), target: cat.machine().ReplacementKeyspace(r.KeyspaceID)}
 	d.workerWG.Add(1)
 	go func() {
 		defer d.workerWG.Done()
-		defer g.moveTracker.endMove(r.KeyspaceID)
+		defer cat.moves.endMove(r.KeyspaceID)
 		start := d.cfg.Runtime.Now()
 		err := m.run(d.ctx)
 		log := d.cfg.Logger.With("keyspace", r.KeyspaceID, "group", r.TargetGroupID, "took", d.cfg.Runtime.Now().Sub(start).String())
@@ -183,7 +184,7 @@ func (d *Driver) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest) e
 // keyspaceMove copies a source keyspace to a target keyspace in another group, and then switches clients to the
 // target.
 type keyspaceMove struct {
-	groups *Groups
+	catalog *Catalog
 	// caller is the identity that requested the move. It is attached to the commands that fill the target,
 	// because the first Raft group checks permissions when it applies them.
 	caller                     auth.Identity
@@ -199,14 +200,14 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	if m.source == nil || m.target == nil || !m.source.IsServable() {
 		return state.ErrKeyspaceNotFound // the keyspace was deleted, or this member lags behind
 	}
-	m.sourceDriver, m.targetDriver = m.groups.driverForKeyspace(m.source), m.groups.driverForKeyspace(m.target)
+	m.sourceDriver, m.targetDriver = m.catalog.groups.driverForKeyspace(m.source), m.catalog.groups.driverForKeyspace(m.target)
 	defer func() {
 		// Abort the failed move, unless this member is stopping and so cannot propose anything.
 		if err != nil && ctx.Err() == nil {
-			m.groups.moveTracker.recordFailure(m.source.ID(), err)
+			m.catalog.moves.recordFailure(m.source.ID(), err)
 			// Aborting the move also lets the source keyspace accept writes again. If the abort fails, the
 			// next leader aborts the move.
-			err = errors.Join(err, m.groups.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(m.target.ID())))
+			err = errors.Join(err, m.catalog.first().proposeAndCheckResult(ctx, state.NewAbortImportCommand(m.target.ID())))
 		}
 	}()
 	if m.sourceDriver == nil || m.targetDriver == nil {
@@ -247,7 +248,7 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	if err := m.proposeToTargetGroup(ctx, state.NewFinishImportCommand(m.target.ID())); err != nil {
 		return err
 	}
-	err = m.groups.FirstDriver().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(m.target.ID(), m.raftTermOffsetAfterMove()))
+	err = m.catalog.first().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(m.target.ID(), m.raftTermOffsetAfterMove()))
 	m.writesBlockedDuration = m.sourceDriver.cfg.Runtime.Now().Sub(start)
 	return err
 }
@@ -262,7 +263,7 @@ func (m *keyspaceMove) proposeToTargetGroup(ctx context.Context, c state.Command
 // createTargetKeyspace creates the empty keyspace that the move copies into, in the Raft group that the keyspace is
 // moving to. It returns state.ErrKeyspaceNotFound if another leader has aborted the move.
 func (m *keyspaceMove) createTargetKeyspace(ctx context.Context) error {
-	return m.groups.commitStep(ctx, m.targetDriver, m.target.ID(), stepPlace)
+	return m.catalog.commitStep(ctx, m.targetDriver, m.target.ID(), stepPlace)
 }
 
 // copyWhileWritable copies the source keyspace's revisions while it still accepts writes. It repeats with the
@@ -336,7 +337,7 @@ func (r *copyConvergenceTracker) finishRound(bytes int) (more bool, err error) {
 // then pauses to throttle the copy.
 func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChunk) error {
 	return func(f state.ImportChunk) error {
-		if err := m.groups.checkSpaceForKeyspaceCopy(m.target); err != nil {
+		if err := m.catalog.checkSpaceForKeyspaceCopy(m.target); err != nil {
 			return err
 		}
 		if err := m.proposeToTargetGroup(ctx, state.NewImportRowsCommand(m.target.ID(), f)); err != nil {
@@ -349,31 +350,5 @@ func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChun
 // raftTermOffsetAfterMove returns the offset to add to the target group's Raft term in responses, so that the
 // keyspace's clients do not see the term decrease after the move.
 func (m *keyspaceMove) raftTermOffsetAfterMove() uint64 {
-	return state.ComputeRaftTermOffset(m.sourceDriver.Status().Term+m.groups.CatalogEntry(m.source).RaftTermOffset, m.targetDriver.Status().Term)
-}
-
-// transferAuthTokens keeps clients logged in across keyspace moves: it copies the authentication tokens that
-// this member holds for each moved keyspace from the source to the target. incomplete is true if a target is
-// not available on this member yet, so that the call must be repeated.
-func (g *Groups) transferAuthTokens() (incomplete bool) {
-	catalog := g.Machine()
-	for _, d := range g.Drivers() {
-		for _, k := range d.stateMachine.Load().Keyspaces() {
-			i := k.Info()
-			// A superseded keyspace still names the copy that it was frozen for.
-			if i.FrozenForTargetID == 0 || i.Stage() == state.StageFrozenForDelete {
-				continue
-			}
-			target := catalog.KeyspaceByID(i.FrozenForTargetID)
-			if target == nil || target.Stage().IsProvisional() {
-				continue // the keyspace's move to another group is not complete yet
-			}
-			if stored := g.lookupKeyspaceInOwningGroup(target); stored.IsServable() {
-				stored.Tokens().CopyTokensFrom(k.Tokens())
-			} else {
-				incomplete = true
-			}
-		}
-	}
-	return incomplete
+	return state.ComputeRaftTermOffset(m.sourceDriver.Status().Term+m.catalog.groups.CatalogEntry(m.source).RaftTermOffset, m.targetDriver.Status().Term)
 }

@@ -47,7 +47,7 @@ func TestCopyRounds(t *testing.T) {
 // A member that is stopping does not wait for the command that would abort its move.
 func TestStopDuringAMove(t *testing.T) {
 	f := freeze(t)
-	m := &keyspaceMove{groups: f.cfg.Groups, source: f.one, target: f.Machine().ReplacementKeyspace(f.one.ID())}
+	m := &keyspaceMove{catalog: f.cfg.Groups.Catalog(), source: f.one, target: f.Machine().ReplacementKeyspace(f.one.ID())}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	if err := m.run(stopped); err == nil {

@@ -29,17 +29,17 @@ func TestEnsureInGroupFollowsMove(t *testing.T) {
 	do(state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false))
 	old := d.Machine().KeyspaceByName("one")
 	// Register the move as running, or the leader would abort it.
-	d.cfg.Groups.moveTracker.tryBeginMove(old.ID())
+	d.cfg.Groups.catalog.moves.tryBeginMove(old.ID())
 	do(state.NewMoveKeyspaceCommand(old.ID(), state.FirstGroup))
 	target := d.Machine().ReplacementKeyspace(old.ID()).ID()
 	do(state.NewFinishImportCommand(target))
 	do(state.NewSwitchKeyspaceCommand(target, 0))
-	k, err := d.cfg.Groups.ensureKeyspaceInGroup(t.Context(), old)
+	k, err := d.cfg.Groups.catalog.ensureKeyspaceInGroup(t.Context(), old)
 	if err != nil || k.ID() != target {
 		t.Errorf("got %v, %v; want the keyspace at its new place", k, err)
 	}
 	do(state.NewDeleteKeyspaceCommand(target))
-	if k, err := d.cfg.Groups.ensureKeyspaceInGroup(t.Context(), old); k != nil || err == nil {
+	if k, err := d.cfg.Groups.catalog.ensureKeyspaceInGroup(t.Context(), old); k != nil || err == nil {
 		t.Errorf("a deleted keyspace is found: %v, %v", k, err)
 	}
 }
@@ -67,18 +67,20 @@ func TestDeleteRecordsLatestRevision(t *testing.T) {
 	if err := d.proposeAndCheckResult(t.Context(), state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1})); err != nil {
 		t.Fatal(err)
 	}
-	k, err := groups.CreateKeyspace(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
+	k, err := groups.Catalog().CreateKeyspace(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	late.Lock()
 	done := make(chan error, 2)
 	committed := d.Status().CommitIndex
-	go func() { done <- groups.ProposeImport(t.Context(), caller, k, state.NewFinishImportCommand(k.ID())) }()
+	go func() {
+		done <- groups.Catalog().ProposeImport(t.Context(), caller, k, state.NewFinishImportCommand(k.ID()))
+	}()
 	for d.Status().CommitIndex == committed {
 		time.Sleep(time.Millisecond)
 	}
-	go func() { done <- groups.DeleteKeyspace(t.Context(), caller, k.ID()) }()
+	go func() { done <- groups.Catalog().DeleteKeyspace(t.Context(), caller, k.ID()) }()
 	time.Sleep(20 * time.Millisecond) // give a faulty deletion time to read the stale revision
 	late.Unlock()
 	if err := errors.Join(<-done, <-done); err != nil {
@@ -103,7 +105,7 @@ func TestDeleteWaitsForTheGroup(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	k := d.Machine().KeyspaceByName("one")
-	if err := d.cfg.Groups.DeleteKeyspace(ctx, auth.Identity{}, k.ID()); !errors.Is(err, context.DeadlineExceeded) || d.Machine().KeyspaceByName("one") != k {
+	if err := d.cfg.Groups.Catalog().DeleteKeyspace(ctx, auth.Identity{}, k.ID()); !errors.Is(err, context.DeadlineExceeded) || d.Machine().KeyspaceByName("one") != k {
 		t.Errorf("the keyspace was deleted without its group: %v", err)
 	}
 }
