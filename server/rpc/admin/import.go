@@ -169,11 +169,6 @@ func (s *KeyspacesServer) createImportTarget(ctx context.Context, r *metastorepb
 	return k, nil
 }
 
-// errFeatureNeedsUpgrade returns the error for a feature that the cluster's feature level does not include.
-func errFeatureNeedsUpgrade(what string) error {
-	return status.Errorf(codes.FailedPrecondition, "%s requires all members to run this version; upgrade them, then run: metastore upgrade finish", what)
-}
-
 // checkPasswordHashes rejects a snapshot with a password hash that a client would not be allowed to set.
 func (s *KeyspacesServer) checkPasswordHashes(file *etcdsnap.File) error {
 	users, err := file.Users()

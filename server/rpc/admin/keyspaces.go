@@ -118,7 +118,8 @@ func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.Keyspace
 // guarantees that all members support that setting.
 func (s *KeyspacesServer) checkHistorySettingSupported(c state.SettingsChange) error {
 	if c.HistoryRetentionSeconds != nil && s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
-		return errFeatureNeedsUpgrade("the history_seconds setting")
+		return status.Error(codes.FailedPrecondition, "the history_seconds setting requires all members to run this "+
+			"version; upgrade them, then run: metastore upgrade finish")
 	}
 	return nil
 }
