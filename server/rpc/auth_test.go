@@ -327,7 +327,6 @@ func TestTenantAuthStoreSizeLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Register(grpc.NewServer())
 	owner, keyspace := &authServer{Server: s}, &authServer{Server: s.keyspaceRouter.findTenant("a").server}
 	must[*pb.AuthRoleAddResponse](t)(keyspace.RoleAdd(t.Context(), &pb.AuthRoleAddRequest{Name: "r"}))
 	grant := func(to *authServer, key byte) error {

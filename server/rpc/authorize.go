@@ -4,11 +4,9 @@ import (
 	"context"
 	"strings"
 
-	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
@@ -197,31 +195,4 @@ func (s *Server) authorizeAdmin(ctx context.Context) error {
 // authorizeRange is like authorize, for reading a key range.
 func (s *Server) authorizeRange(ctx context.Context, key, end []byte) (authorizationGrant, error) {
 	return s.authorize(ctx, func(users *auth.State, identity auth.Identity) error { return users.CheckRead(identity, key, end) })
-}
-
-// authorizeRequest checks the requests whose permission does not depend on keys: those that need admin
-// permission, and those open to any authenticated user. All other requests are checked by their handler or
-// when they are applied.
-func (s *Server) authorizeRequest(ctx context.Context, req any) error {
-	var check permissionCheck
-	switch r := req.(type) {
-	case *pb.CompactionRequest, *pb.DefragmentRequest, *pb.HashRequest, *pb.HashKVRequest,
-		*pb.MoveLeaderRequest, *pb.DowngradeRequest, *pb.SnapshotRequest,
-		*pb.MemberRemoveRequest, *pb.MemberPromoteRequest, *metastorepb.UpgradeFinishRequest,
-		*metastorepb.KeyspaceCreateRequest, *metastorepb.KeyspaceGetRequest, *metastorepb.KeyspaceListRequest, *metastorepb.GroupListRequest,
-		*metastorepb.KeyspaceSetRequest, *metastorepb.KeyspaceDeleteRequest, *metastorepb.KeyspaceUndeleteRequest:
-		check = (*auth.State).CheckAdmin
-	case *pb.AlarmRequest:
-		check = (*auth.State).CheckAdmin
-		if r.Action == pb.AlarmRequest_GET {
-			check = (*auth.State).CheckCallerAuthenticated
-		}
-	case *pb.StatusRequest, *pb.MemberListRequest, *metastorepb.UpgradeStatusRequest,
-		*pb.LeaseGrantRequest, *pb.LeaseRevokeRequest, *pb.LeaseTimeToLiveRequest:
-		check = (*auth.State).CheckCallerAuthenticated
-	default:
-		return nil
-	}
-	_, err := s.authorize(ctx, check)
-	return err
 }

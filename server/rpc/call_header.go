@@ -10,13 +10,12 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"metastore.io/metastore/server/rpc/access"
-	"metastore.io/metastore/server/rpc/callmetrics"
 )
 
 // callMetadata holds the parsed gRPC metadata of a request. RPCs that are served inline (on the goroutine
 // that reads the connection) share one callMetadata if their header fields are identical.
 type callMetadata struct {
-	methodMetrics *callmetrics.MethodMetrics
+	method *registeredMethod
 	// keyspaceName is the name of the keyspace that the RPC addresses. It is valid only if isTenantKeyspace
 	// is set.
 	keyspaceName     string
@@ -35,14 +34,17 @@ type callMetadata struct {
 	policyAtLastCertCheck atomic.Pointer[access.Policy]
 }
 
-// parseCallMetadata parses the metadata of an RPC. kind is "unary" or "stream".
-func (s *Server) parseCallMetadata(ctx context.Context, method, kind string) *callMetadata {
-	h := &callMetadata{methodMetrics: s.grpcMetrics.ForMethod(method)}
+// parseCallMetadata parses the metadata of an RPC.
+func (s *Server) parseCallMetadata(ctx context.Context, m *registeredMethod) *callMetadata {
+	h, kind := &callMetadata{method: m}, "unary"
+	if m.isStream {
+		kind = "stream"
+	}
 	h.keyspaceName, h.isTenantKeyspace, h.routeErr = s.keyspaceRouter.keyspaceName(ctx)
 	if s.keyspaceRouter != nil {
 		h.routeByKeyspaceHeader(ctx)
-		if !h.isTenantKeyspace && h.routeErr == nil {
-			h.unknownHostCaller = s.keyspaceRouter.findUnknownHostCaller(ctx, method)
+		if !h.isTenantKeyspace && h.routeErr == nil && m.data != noData {
+			h.unknownHostCaller = s.keyspaceRouter.findUnknownHostCaller(ctx)
 		}
 	}
 	if version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(version) == 0 || utf8.ValidString(version[0]) {

@@ -23,9 +23,6 @@ type changesServer struct {
 }
 
 func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest) (resp *metastorepb.ChangesResponse, err error) {
-	if err := s.authorizeAdmin(ctx); err != nil {
-		return nil, err
-	}
 	sources, err := s.changeFeedSources(ctx)
 	if err != nil {
 		return nil, err

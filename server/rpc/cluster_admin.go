@@ -3,13 +3,10 @@ package rpc
 import (
 	"context"
 	"crypto/tls"
-	"strings"
 
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/auth"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -32,18 +29,13 @@ var (
 		"the client certificate of this connection is no longer trusted; reconnect")
 )
 
-// adminMethodPrefix is the common prefix of the gRPC methods that only cluster administrators may call.
-const adminMethodPrefix = "/metastore.v1."
-
 // requiresAdminCA reports whether --admin-trusted-ca-file is set and the RPC is one that only cluster
-// administrators may call. That includes AuthEnable, because enabling authentication makes the root user a
-// cluster administrator.
+// administrators may call.
 func (s *Server) requiresAdminCA(ctx context.Context) bool {
 	if s.opts.HasAdminCertificate == nil || s.tenantAPI != nil {
 		return false
 	}
-	method, _ := grpc.Method(ctx)
-	return strings.HasPrefix(method, adminMethodPrefix) || method == pb.Auth_AuthEnable_FullMethodName || hasKeyspaceHeader(ctx)
+	return methodFromContext(ctx).adminCA || hasKeyspaceHeader(ctx)
 }
 
 // identifyClusterAdmin returns the identity under which a cluster administrator's RPC runs. A caller with an

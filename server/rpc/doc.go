@@ -5,9 +5,9 @@
 // the Server for an RPC by its host name. The package holds no store state. Only rare and expensive RPCs,
 // such as Hash and Snapshot, queue behind each other.
 //
-// Each method has one handler, and every unary RPC passes through unaryCall.serve (unary_call.go). Small KV
-// requests start inline on the goroutine that reads the connection, and leave it only if they have to block
-// (inline.go).
+// Each method has one handler and one row of policy (policy_table.go), which every call must pass
+// (admission.go). Small KV requests start inline on the goroutine that reads the connection, and leave it only
+// if they have to block (inline.go).
 //
 // The subpackages do not depend on Server:
 //

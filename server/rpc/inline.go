@@ -99,35 +99,34 @@ func suspendIfInline(ctx context.Context) error {
 // fails, the regular gRPC handler serves the RPC.
 type inlineDecoder func(request []byte, reusable any) (r proto.Message, encoded []byte, err error)
 
-// inlineDecoderByMethod holds the request decoders of the methods that can be served on the goroutine that
-// reads the connection.
-var inlineDecoderByMethod = map[string]inlineDecoder{
-	pb.KV_Range_FullMethodName: func(request []byte, reusable any) (proto.Message, []byte, error) {
-		r, ok := reusable.(*pb.RangeRequest)
-		if !ok {
-			r = new(pb.RangeRequest)
-		}
-		if err := codec.DecodeRangeRequest(request, r); err != nil || len(r.RangeEnd) > 0 {
-			return nil, nil, errRequestNeedsGoroutine
-		}
-		return r, nil, nil
-	},
-	pb.KV_Put_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
-		r, encoded := new(pb.PutRequest), bytes.Clone(request)
-		return r, encoded, fastpb.DecodePut(encoded, r)
-	},
-	pb.KV_DeleteRange_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
-		r := new(pb.DeleteRangeRequest)
-		return r, bytes.Clone(request), proto.Unmarshal(request, r)
-	},
-	pb.KV_Txn_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
-		encoded := bytes.Clone(request)
-		r, err := fastpb.DecodeTxn(encoded)
-		if err != nil || !isSmallTxn(r) {
-			return nil, nil, errRequestNeedsGoroutine
-		}
-		return r, encoded, nil
-	},
+func decodeInlineRange(request []byte, reusable any) (proto.Message, []byte, error) {
+	r, ok := reusable.(*pb.RangeRequest)
+	if !ok {
+		r = new(pb.RangeRequest)
+	}
+	if err := codec.DecodeRangeRequest(request, r); err != nil || len(r.RangeEnd) > 0 {
+		return nil, nil, errRequestNeedsGoroutine
+	}
+	return r, nil, nil
+}
+
+func decodeInlinePut(request []byte, _ any) (proto.Message, []byte, error) {
+	r, encoded := new(pb.PutRequest), bytes.Clone(request)
+	return r, encoded, fastpb.DecodePut(encoded, r)
+}
+
+func decodeInlineDeleteRange(request []byte, _ any) (proto.Message, []byte, error) {
+	r := new(pb.DeleteRangeRequest)
+	return r, bytes.Clone(request), proto.Unmarshal(request, r)
+}
+
+func decodeInlineTxn(request []byte, _ any) (proto.Message, []byte, error) {
+	encoded := bytes.Clone(request)
+	r, err := fastpb.DecodeTxn(encoded)
+	if err != nil || !isSmallTxn(r) {
+		return nil, nil, errRequestNeedsGoroutine
+	}
+	return r, encoded, nil
 }
 
 var errRequestNeedsGoroutine = errors.New("rpc: request is too expensive to handle on the goroutine that reads the connection")
@@ -144,22 +143,6 @@ func isSmallTxn(r *pb.TxnRequest) bool {
 		!slices.ContainsFunc(r.Success, isNested) && !slices.ContainsFunc(r.Failure, isNested)
 }
 
-// inlineHandlerFactories returns, by full method name, the factories of the handlers that grpcserver runs
-// directly on the goroutine that reads the connection.
-func (s *Server) inlineHandlerFactories() map[string]grpcserver.InlineHandlerFactory {
-	all := map[string]grpcserver.InlineHandlerFactory{}
-	for _, m := range pb.KV_ServiceDesc.Methods {
-		name := "/" + pb.KV_ServiceDesc.ServiceName + "/" + m.MethodName
-		if decode := inlineDecoderByMethod[name]; decode != nil {
-			handler := bindUnaryHandler(m.Handler, &kvServer{Server: s})
-			all[name] = func(ctx context.Context) grpcserver.InlineHandler {
-				return s.newInlineHandler(ctx, name, decode, handler)
-			}
-		}
-	}
-	return all
-}
-
 // unaryCallPool recycles unaryCall structs, and rangeResponseBufferPool recycles the buffers in which Range responses
 // are built. Together they let this package serve a single-key read without allocating.
 var (
@@ -171,11 +154,13 @@ var (
 
 // newInlineHandler returns a non-blocking handler, which runs on the goroutine that reads the connection. It
 // serves all RPCs to the method that have the same gRPC metadata as ctx.
-func (s *Server) newInlineHandler(ctx context.Context, method string, decode inlineDecoder, handler grpc.UnaryHandler) grpcserver.InlineHandler {
-	h := s.parseCallMetadata(ctx, method, "unary")
+func (s *Server) newInlineHandler(
+	ctx context.Context, m *registeredMethod, handler grpc.UnaryHandler,
+) grpcserver.InlineHandler {
+	h := s.parseCallMetadata(ctx, m)
 	return func(d *grpcserver.DeferredCall, request, to []byte) ([]byte, grpcserver.InlineResult) {
 		c := unaryCallPool.Get().(*unaryCall)
-		r, encoded, err := decode(request, c.request)
+		r, encoded, err := m.inline(request, c.request)
 		if err != nil {
 			unaryCallPool.Put(c)
 			// The regular gRPC handler takes over, and returns gRPC's own error if the request is malformed.

@@ -105,7 +105,9 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 		o.Counters, o.Log = counters(t, registry), strings.Split(log.String(), "\n")
 		return o
 	}
-	want := run(false, slog.LevelDebug, func(o *grpcserver.Options) { o.InlineFactoryByMethod = nil })
+	want := run(false, slog.LevelDebug, func(o *grpcserver.Options) {
+		replaceInlineFactories(o, func(grpcserver.InlineHandlerFactory) grpcserver.InlineHandlerFactory { return nil })
+	})
 	for _, barred := range []bool{false, true} {
 		var counts [2]atomic.Int64
 		for i, level := range []slog.Level{slog.LevelInfo, slog.LevelDebug} {
@@ -125,8 +127,8 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 
 // countServed counts the RPCs that start inline, before their clients get a response.
 func countServed(o *grpcserver.Options, n *atomic.Int64) {
-	for method, prepare := range o.InlineFactoryByMethod {
-		o.InlineFactoryByMethod[method] = func(ctx context.Context) grpcserver.InlineHandler {
+	replaceInlineFactories(o, func(prepare grpcserver.InlineHandlerFactory) grpcserver.InlineHandlerFactory {
+		return func(ctx context.Context) grpcserver.InlineHandler {
 			answer := prepare(ctx)
 			return func(d *grpcserver.DeferredCall, request, to []byte) ([]byte, grpcserver.InlineResult) {
 				n.Add(1)
@@ -137,6 +139,19 @@ func countServed(o *grpcserver.Options, n *atomic.Int64) {
 				return response, outcome
 			}
 		}
+	})
+}
+
+func replaceInlineFactories(
+	o *grpcserver.Options, f func(grpcserver.InlineHandlerFactory) grpcserver.InlineHandlerFactory,
+) {
+	configure := o.ConfigureMethod
+	o.ConfigureMethod = func(d grpcserver.MethodDesc) grpcserver.MethodOptions {
+		m := configure(d)
+		if m.InlineFactory != nil {
+			m.InlineFactory = f(m.InlineFactory)
+		}
+		return m
 	}
 }
 
@@ -231,7 +246,7 @@ func TestExpensiveRequestsAreNotInline(t *testing.T) {
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), Limit: 1}, true},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, false},
 	} {
-		if _, _, err := inlineDecoderByMethod[c.method](must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
+		if _, _, err := policyByMethod[c.method].inline(must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
 			t.Errorf("%v: %v; want it inline: %t", c.request, err, c.inline)
 		}
 	}

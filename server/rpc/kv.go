@@ -81,7 +81,7 @@ func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func
 		s.storeMetrics.rangeCount.Add(1)
 		s.requestMetrics.ObserveRequest("Range", took, err)
 	}()
-	m, err := s.keyspaceForKeyRead(ctx, r.Serializable)
+	m, err := s.keyspaceForRead(ctx, r.Serializable)
 	if err != nil {
 		return nil, err
 	}
@@ -107,8 +107,18 @@ func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func
 }
 
 // keyspaceForRead returns the keyspace to read from. Unless serializable is set, it first waits until the
-// keyspace contains every write that was acknowledged before the call.
+// keyspace contains every write that was acknowledged before the call. For a replica or a fenced keyspace, that
+// depends on the dataKind of the RPC's method.
 func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state.Keyspace, error) {
+	k, err := s.localKeyspace(ctx, serializable)
+	if err != nil || serializable || k.Replication().IsWritable() {
+		return k, err
+	}
+	return s.awaitSource(ctx, k)
+}
+
+// localKeyspace is the part of keyspaceForRead that involves only this cluster.
+func (s *Server) localKeyspace(ctx context.Context, serializable bool) (*state.Keyspace, error) {
 	if !serializable {
 		if err := s.readBatcher.waitForReadBarrier(ctx); err != nil {
 			return nil, err
@@ -118,7 +128,7 @@ func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state
 	// A keyspace also appears deleted after it has moved to another Raft group. Use a linearizable read to
 	// tell a move from a real deletion.
 	if k.IsDeleted() && serializable {
-		return s.keyspaceForRead(ctx, false)
+		return s.localKeyspace(ctx, false)
 	}
 	if k.IsDeleted() {
 		return nil, rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
@@ -206,7 +216,7 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 		return nil, err
 	}
 	defer func(begin time.Time) { s.requestMetrics.ObserveRequest("ReadonlyTxn", time.Since(begin), err) }(time.Now())
-	m, err := s.keyspaceForKeyRead(ctx, allRangesSerializable(r))
+	m, err := s.keyspaceForRead(ctx, allRangesSerializable(r))
 	if err != nil {
 		return nil, err
 	}

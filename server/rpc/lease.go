@@ -111,7 +111,7 @@ func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream grpc.Bidi
 // enableRenewalOnReaderGoroutine lets the goroutine that reads the connection renew leases, as long as that does not block.
 // Waking the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
 func (s *leaseServer) enableRenewalOnReaderGoroutine(ctx context.Context) {
-	counted := s.grpcMetrics.ForMethod(pb.Lease_LeaseKeepAlive_FullMethodName)
+	counted := methodFromContext(ctx).metrics
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	grpcserver.SetInlineMessageHandler(ctx, func(message, to []byte) ([]byte, bool) {
 		if proto.Unmarshal(message, r) != nil || s.renewLease(ctx, r.ID, resp, false) != nil {
@@ -190,7 +190,7 @@ func newLeaseKeysLookup(m *state.Keyspace) auth.LeaseKeysFunc {
 }
 
 func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	m, err := s.keyspaceForLeaseRead(ctx)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +240,7 @@ func (s *leaseServer) leaseNotFoundResponse(ctx context.Context, id int64) (*pb.
 }
 
 func (s *leaseServer) LeaseLeases(ctx context.Context, r *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	m, err := s.keyspaceForLeaseRead(ctx)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}

@@ -82,9 +82,12 @@ type localLease struct {
 	leaseServer *leaseServer
 }
 
+// leaseGrantPolicy also applies to the lease that a lock or an election grants for its caller.
+var leaseGrantPolicy = policyByMethod[pb.Lease_LeaseGrant_FullMethodName]
+
 func (l localLease) Grant(ctx context.Context, ttl int64) (*clientv3.LeaseGrantResponse, error) {
 	r := &pb.LeaseGrantRequest{TTL: ttl}
-	if err := l.leaseServer.authorizeRequest(ctx, r); err != nil {
+	if err := l.leaseServer.checkCaller(ctx, leaseGrantPolicy, r); err != nil {
 		return nil, rpctypes.Error(err)
 	}
 	resp, err := l.leaseServer.LeaseGrant(ctx, r)

@@ -34,7 +34,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	s.storeMetrics.rangeCount.Add(1)
-	if _, err := s.keyspaceForKeyRead(stream.Context(), r.Serializable); err != nil {
+	if _, err := s.keyspaceForRead(stream.Context(), r.Serializable); err != nil {
 		return err
 	}
 	authz, err := s.authorizeRange(stream.Context(), r.Key, r.RangeEnd)

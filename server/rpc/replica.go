@@ -25,15 +25,13 @@ func (s *Server) Close() { s.replicas.Close() }
 
 func (s *Server) isReplica() bool { return s.backend.Keyspace().Replication().IsReplica() }
 
-// keyspaceForKeyRead is like keyspaceForRead, for a client's read of keys. A linearizable read then also waits for
-// the source of a replica, and fails in a fenced keyspace, which misses the writes to its promoted replica. Other
-// reads, such as health checks, must not depend on another cluster.
-func (s *Server) keyspaceForKeyRead(ctx context.Context, serializable bool) (*state.Keyspace, error) {
-	k, err := s.keyspaceForRead(ctx, serializable)
-	if err != nil || serializable || k.Replication().IsWritable() {
-		return k, err
-	}
-	if !k.Replication().IsReplica() {
+// awaitSource completes the linearizable read of a keyspace that is a replica or is fenced, as the dataKind of the
+// RPC's method requires.
+func (s *Server) awaitSource(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
+	switch data := methodFromContext(ctx).data; {
+	case data == noData, data == leaseData && !k.Replication().IsReplica():
+		return k, nil
+	case !k.Replication().IsReplica():
 		return nil, rpcerr.ToGRPC(state.ErrFenced)
 	}
 	if err := suspendIfInline(ctx); err != nil {
@@ -43,15 +41,6 @@ func (s *Server) keyspaceForKeyRead(ctx context.Context, serializable bool) (*st
 		return nil, err
 	}
 	return s.keyspaceForRead(ctx, true)
-}
-
-// keyspaceForLeaseRead is like keyspaceForKeyRead, but serves a fenced keyspace, whose replica reads the leases to
-// finish its promotion.
-func (s *Server) keyspaceForLeaseRead(ctx context.Context) (*state.Keyspace, error) {
-	if s.isReplica() {
-		return s.keyspaceForKeyRead(ctx, false)
-	}
-	return s.keyspaceForRead(ctx, false)
 }
 
 // forwardToSource sends an authorized request to the source if the keyspace is a replica. If forwarded is false,
@@ -108,9 +97,6 @@ type fencesServer struct {
 }
 
 func (s *fencesServer) Update(ctx context.Context, r *metastorepb.FenceUpdateRequest) (*metastorepb.FenceUpdateResponse, error) {
-	if err := s.authorizeAdmin(ctx); err != nil {
-		return nil, err
-	}
 	return replication.UpdateFences(ctx, s.backend, r)
 }
 

@@ -14,7 +14,6 @@ import (
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -167,25 +166,12 @@ func (r *keyspaceRouter) resolveTenant(ctx context.Context, name string) (*tenan
 	return nil, status.Errorf(codes.NotFound, "keyspace %q not found", name)
 }
 
-// defaultKeyspaceOnlyMethods are the methods that change or reveal the cluster, which tenants may not call.
-var defaultKeyspaceOnlyMethods = map[string]bool{
-	pb.Cluster_MemberAdd_FullMethodName: true, pb.Cluster_MemberRemove_FullMethodName: true,
-	pb.Cluster_MemberUpdate_FullMethodName: true, pb.Cluster_MemberPromote_FullMethodName: true,
-	pb.Maintenance_MoveLeader_FullMethodName: true, pb.Maintenance_Downgrade_FullMethodName: true,
-}
-
-func errDefaultKeyspaceOnly(method string) error {
-	return status.Errorf(codes.PermissionDenied, "%s is for the default keyspace only", strings.TrimPrefix(method, "/"))
-}
-
 // RegisterService implements grpc.ServiceRegistrar. The transport never calls a tenant's services directly;
-// the Server of the default keyspace dispatches to them.
+// the Server of the default keyspace dispatches to the methods whose policy allows tenants.
 func (a *tenantAPI) RegisterService(d *grpc.ServiceDesc, service any) {
 	a.serviceByName[d.ServiceName] = service
 	for _, m := range d.Methods {
-		if name := "/" + d.ServiceName + "/" + m.MethodName; !defaultKeyspaceOnlyMethods[name] {
-			a.unaryHandlerByMethod[name] = bindUnaryHandler(m.Handler, service)
-		}
+		a.unaryHandlerByMethod["/"+d.ServiceName+"/"+m.MethodName] = bindUnaryHandler(m.Handler, service)
 	}
 }
 
@@ -205,12 +191,9 @@ func bindUnaryHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandle
 }
 
 // serviceForStreamMethod returns the tenant's implementation of the service that a streaming method belongs to.
-func (a *tenantAPI) serviceForStreamMethod(method string) (any, error) {
+func (a *tenantAPI) serviceForStreamMethod(method string) any {
 	if method == metastorepb.Keyspaces_Import_FullMethodName {
-		return a.keyspaceRouter.keyspacesService.ForTenantRestore(tenantServerAdapter{a}), nil
+		return a.keyspaceRouter.keyspacesService.ForTenantRestore(tenantServerAdapter{a})
 	}
-	if s := a.serviceByName[strings.TrimPrefix(path.Dir(method), "/")]; s != nil {
-		return s, nil
-	}
-	return nil, errDefaultKeyspaceOnly(method)
+	return a.serviceByName[strings.TrimPrefix(path.Dir(method), "/")]
 }

@@ -53,16 +53,8 @@ func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
 // access.Policy.ReserveRequestTokens).
 func (s *Server) rateLimitCostBytes(r proto.Message) int {
 	n := proto.Size(r)
-	switch t := r.(type) {
-	case *pb.TxnRequest:
-		if !txn.IsReadOnly(t) && requests.CheckTxn(t, s.opts.MaxTxnOps) == nil {
-			n += rateLimitBytesPerScannedKey * int(s.backend.Keyspace().EstimateScannedKeys(t))
-		}
-	case *pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,
-		*pb.AuthUserGrantRoleRequest, *pb.AuthUserRevokeRoleRequest, *pb.AuthRoleAddRequest, *pb.AuthRoleDeleteRequest,
-		*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleRevokePermissionRequest:
-		// Applying an auth change copies all users and roles, so charge for their size.
-		n += s.backend.Keyspace().Auth().SizeBytes()
+	if t, ok := r.(*pb.TxnRequest); ok && !txn.IsReadOnly(t) && requests.CheckTxn(t, s.opts.MaxTxnOps) == nil {
+		n += rateLimitBytesPerScannedKey * int(s.backend.Keyspace().EstimateScannedKeys(t))
 	}
 	return n
 }

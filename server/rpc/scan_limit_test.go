@@ -27,7 +27,6 @@ func TestTxnScanLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Register(grpc.NewServer())
 	const perTxn = 100
 	owner, keyspace := &kvServer{Server: s}, &kvServer{Server: s.keyspaceRouter.findTenant("a").server}
 	put := func(key string) *pb.RequestOp {
@@ -93,10 +92,13 @@ func TestTxnReadsCountTowardRateLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Register(grpc.NewServer())
 	call := func(ctx context.Context, method string, r proto.Message) {
 		t.Helper()
-		if _, err := s.unaryInterceptor(ctx, r, &grpc.UnaryServerInfo{FullMethod: method}, func(ctx context.Context, r any) (any, error) {
+		m := &registeredMethod{
+			methodPolicy: *policyByMethod[method], fullName: method,
+			metrics: s.grpcMetrics.ForMethod("test", grpc.MethodInfo{}),
+		}
+		if _, err := s.serveUnary(ctx, m, r, func(ctx context.Context, r any) (any, error) {
 			return (&kvServer{Server: s}).Put(ctx, r.(*pb.PutRequest))
 		}); err != nil {
 			t.Fatal(err)

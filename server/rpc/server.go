@@ -106,35 +106,24 @@ func New(b Backend, o Options) (*Server, error) {
 	return s, nil
 }
 
-// TransportOptions returns the limits, keepalive settings and interceptors for the grpcserver.Server that
+// TransportOptions returns the limits, keepalive settings and method policies for the grpcserver.Server that
 // serves this API. c performs the TLS handshakes.
 func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver.Options {
 	return grpcserver.Options{
-		Credentials:                  c,
-		Codec:                        s.codec,
-		MaxRecvMessageBytes:          s.opts.MaxRequestBytes + requestOverheadBytes,
-		MaxConcurrentStreams:         s.opts.MaxConcurrentStreams,
-		KeepaliveEnforcement:         keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
-		Keepalive:                    keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
-		MaxInlineRequestBytes:        budget.MaxBudgetExemptBytes,
-		MaxUnbudgetedResponseBytes:   s.opts.ResponseBudgetBytes / 4,
-		InlineFactoryByMethod:        s.inlineHandlerFactories(),
-		StreamMethodsWithSendTimeout: []string{pb.KV_RangeStream_FullMethodName},
-		UnaryInterceptor:             s.unaryInterceptor,
-		StreamInterceptor: func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			return s.grpcMetrics.ServeAndCountStream(srv, ss, info.FullMethod, func(srv any, ss grpc.ServerStream) error { return s.streamInterceptor(srv, ss, info, next) })
-		},
+		Credentials:                c,
+		Codec:                      s.codec,
+		MaxRecvMessageBytes:        s.opts.MaxRequestBytes + requestOverheadBytes,
+		MaxConcurrentStreams:       s.opts.MaxConcurrentStreams,
+		KeepaliveEnforcement:       keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
+		Keepalive:                  keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
+		MaxInlineRequestBytes:      budget.MaxBudgetExemptBytes,
+		MaxUnbudgetedResponseBytes: s.opts.ResponseBudgetBytes / 4,
+		ConfigureMethod:            s.configureMethod,
 	}
 }
 
-// ServiceRegistrar is a gRPC server on which services can be registered.
-type ServiceRegistrar interface {
-	grpc.ServiceRegistrar
-	GetServiceInfo() map[string]grpc.ServiceInfo
-}
-
-// Register registers all services with g.
-func (s *Server) Register(g ServiceRegistrar) {
+// Register registers all services with g, which must have been created with TransportOptions.
+func (s *Server) Register(g *grpcserver.Server) {
 	s.registerKeyspaceServices(g)
 	metastorepb.RegisterUpgradesServer(g, admin.NewUpgradesServer(s.adminOptions()))
 	if s.keyspaceRouter != nil {
@@ -142,7 +131,6 @@ func (s *Server) Register(g ServiceRegistrar) {
 		metastorepb.RegisterReplicasServer(g, s.replicas.Service())
 		metastorepb.RegisterGroupsServer(g, admin.NewGroupsServer(s.adminOptions()))
 	}
-	s.grpcMetrics.AddServices(g.GetServiceInfo())
 }
 
 // registerKeyspaceServices registers the services that every keyspace offers.

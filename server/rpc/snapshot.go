@@ -35,13 +35,13 @@ const (
 var errSnapshotEngineClosed = status.Error(codes.Unavailable, "snapshot canceled: the member is stopping, or has replaced its data with a Raft snapshot; retry")
 
 // Snapshot streams the state of this member as an etcd database file.
-func (s *maintenanceServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
+func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
 	ctx := withIdentityCache(stream.Context())
-	if err := s.authorizeRequest(ctx, r); err != nil {
+	if err := s.authorizeAdmin(ctx); err != nil { // fills the identity cache while the token is valid
 		return err
 	}
 	version := s.storageVersion()
-	return s.sendSnapshot(ctx, s.snapshotSemaphore, func() error { return s.authorizeRequest(ctx, r) }, func(chunk []byte, remaining int64) error {
+	return s.sendSnapshot(ctx, s.snapshotSemaphore, func() error { return s.authorizeAdmin(ctx) }, func(chunk []byte, remaining int64) error {
 		return stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(remaining), Blob: chunk, Version: version})
 	})
 }

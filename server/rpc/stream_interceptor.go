@@ -2,85 +2,42 @@ package rpc
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
-	"metastore.io/metastore/server/rpc/rpcerr"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// catchUpTimeout is how long an RPC waits for a restarted member to catch up. It matches how long etcd waits
-// for a leader.
-const catchUpTimeout = 7 * time.Second
-
-// waitUntilCaughtUp blocks RPCs on a member that has just started. Until the member has heard from its peers,
-// its state may lack writes that it acknowledged before the restart, including changes to users and
-// permissions.
-func (s *Server) waitUntilCaughtUp(ctx context.Context) error {
-	select {
-	case <-s.backend.CaughtUp():
-		return nil
-	case <-ctx.Done():
-		if errors.Is(ctx.Err(), context.Canceled) {
-			return rpcerr.ToGRPC(ctx.Err())
-		}
-		return rpctypes.ErrGRPCNoLeader
+// serveStream routes, admits and serves a streaming RPC. A stream that requires a leader is canceled once the
+// leader has been lost for Options.LeaderLossTimeout.
+func (s *Server) serveStream(m *registeredMethod, srv any, ss grpc.ServerStream, next grpc.StreamHandler) error {
+	ctx := context.WithValue(ss.Context(), streamMethodContextKey{}, m)
+	h := s.parseCallMetadata(ctx, m)
+	api, err := s.route(ctx, h, nil)
+	if err != nil {
+		return err
 	}
-}
-
-// streamInterceptor routes a streaming RPC and applies the checks that unaryCall.checkAdmission applies to
-// unary RPCs. A stream that requires a leader is canceled once the leader has been lost for
-// Options.LeaderLossTimeout.
-func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	h := s.parseCallMetadata(ss.Context(), info.FullMethod, "stream")
-	if h.routeErr != nil {
-		return h.routeErr
-	}
-	if h.unknownHostCaller != nil {
-		if err := s.keyspaceRouter.admitUnknownHostCaller(h.unknownHostCaller, nil); err != nil {
-			return err
-		}
-	}
-	if h.isTenantKeyspace {
-		api, err := s.keyspaceRouter.resolveTenant(ss.Context(), h.keyspaceName)
-		if err != nil {
-			return err
-		}
-		if srv, err = api.serviceForStreamMethod(info.FullMethod); err != nil {
-			return err
-		}
-		if err := api.checkClientCert(ss.Context(), false); err != nil {
+	if api != nil {
+		if err := api.checkClientCert(ctx, false); err != nil {
 			return err
 		}
 		stream := &tenantStream{ServerStream: ss, tenant: api}
 		if h.hasKeyspaceHeader {
-			stream.adminCtx = withIdentityCache(ss.Context())
+			stream.adminCtx = withIdentityCache(ctx)
 		}
-		s, ss = api.server, stream
+		s, srv, ss = api.server, api.serviceForStreamMethod(m.fullName), stream
 	}
-	if s.backend.Status().IsLearner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
-		return rpctypes.ErrGRPCNotSupportedForLearner
-	}
-	if err := h.recordAndValidateRequest(s.backend.Status().LeaderID); err != nil {
+	if err := s.admit(ctx, h, nil); err != nil {
 		return err
 	}
-	if !s.backend.IsCaughtUp() && info.FullMethod != healthpb.Health_Watch_FullMethodName {
-		if err := s.waitUntilCaughtUp(ss.Context()); err != nil {
-			return err
-		}
+	if h.requiresLeader {
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		defer cancel(nil)
+		release := s.leaderLossMonitor.registerStream(cancel)
+		defer release()
 	}
-	if !h.requiresLeader {
-		return next(srv, ss)
-	}
-	ctx, cancel := context.WithCancelCause(ss.Context())
-	defer cancel(nil)
-	release := s.leaderLossMonitor.registerStream(cancel)
-	defer release()
 	return next(srv, streamWithContext{ss, ctx})
 }
 

@@ -9,11 +9,9 @@ import (
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/httpapi"
-	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
@@ -99,20 +97,12 @@ func sleepWithContext(ctx context.Context, d time.Duration) error {
 // routeToKeyspace binds the RPC to the keyspace that it addresses, and waits for that keyspace's rate
 // limiter.
 func (c *unaryCall) routeToKeyspace() error {
-	if h := c.metadata; h.unknownHostCaller != nil {
-		return c.server.keyspaceRouter.admitUnknownHostCaller(h.unknownHostCaller, c.request)
-	} else if h.routeErr != nil || !h.isTenantKeyspace {
-		return h.routeErr
-	}
 	if c.server.tenantAPI == nil {
-		api, err := c.server.keyspaceRouter.resolveTenant(c, c.metadata.keyspaceName)
-		if err != nil {
+		api, err := c.server.route(c, c.metadata, c.request)
+		if err != nil || api == nil {
 			return err
 		}
-		if c.handler = api.unaryHandlerByMethod[c.metadata.methodMetrics.FullMethodName]; c.handler == nil {
-			return errDefaultKeyspaceOnly(c.metadata.methodMetrics.FullMethodName)
-		}
-		c.server = api.server
+		c.server, c.handler = api.server, api.unaryHandlerByMethod[c.metadata.method.fullName]
 		c.responseReservation.SetKeyspaceID(api.keyspaceID())
 	}
 	if c.accessPolicy == nil {
@@ -142,30 +132,23 @@ func (a *tenantAPI) admitCall(c *unaryCall) error {
 		}
 		c.metadata.policyAtLastCertCheck.Store(r)
 	}
-	req := c.request.(proto.Message)
-	tokens, wait, err := r.ReserveRequestTokens(a.server.rateLimitCostBytes(req))
+	m, req := c.metadata.method, c.request.(proto.Message)
+	costBytes := a.server.rateLimitCostBytes(req)
+	if m.copiesAuthStore {
+		costBytes += a.server.backend.Keyspace().Auth().SizeBytes()
+	}
+	tokens, wait, err := r.ReserveRequestTokens(costBytes)
 	if err != nil {
 		a.rejectedRequestCount.Add(1)
 		return err
 	}
-	if mayReturnManyKeys(req) {
+	if m.manyKeys.matches(req) {
 		wait = max(wait, r.RangeThrottleDelay())
 	}
 	if c.accessPolicy, c.rateLimitTokens = r, tokens; wait > 0 {
 		c.throttledUntil = time.Now().Add(wait)
 	}
 	return nil
-}
-
-// mayReturnManyKeys reports whether the response to a request can contain many keys.
-func mayReturnManyKeys(req proto.Message) bool {
-	switch r := req.(type) {
-	case *pb.RangeRequest:
-		return len(r.RangeEnd) > 0 && !r.CountOnly
-	case *metastorepb.ChangesRequest:
-		return true
-	}
-	return false
 }
 
 // translateErrorIfDeleted replaces err with a "keyspace not found" error if the keyspace was deleted during the RPC.

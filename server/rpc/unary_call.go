@@ -4,18 +4,13 @@ import (
 	"context"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
-	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/txn"
 )
 
 // unaryCall holds the state of a unary RPC and is also the context passed to its handler. The handler
@@ -33,7 +28,7 @@ type unaryCall struct {
 	// throttledUntil is the earliest time at which the rate limiter lets the RPC run, or zero if it is not
 	// throttled.
 	throttledUntil time.Time
-	// passedAdmission is set once the RPC has been routed to its keyspace and has passed checkAdmission. If
+	// passedAdmission is set once the RPC has been routed to its keyspace and has passed Server.admit. If
 	// the RPC is resumed later, only its handler runs again.
 	passedAdmission bool
 
@@ -57,18 +52,18 @@ type unaryCallInfo struct {
 
 // initAndRecordStart initializes c for an RPC that s has received, and counts the RPC in the gRPC metrics.
 func (c *unaryCall) initAndRecordStart(ctx context.Context, s *Server, h *callMetadata, request any, handler grpc.UnaryHandler) {
-	h.methodMetrics.RPCsStarted.Inc()
-	h.methodMetrics.MessagesReceived.Inc()
+	h.method.metrics.RPCsStarted.Inc()
+	h.method.metrics.MessagesReceived.Inc()
 	*c = unaryCall{
 		unaryCallInfo:       unaryCallInfo{Context: ctx, server: s, metadata: h, request: request, startTime: time.Now()},
 		responseReservation: s.newMemoryReservation(ctx, s.responseMemoryBudget), handler: handler,
 	}
 }
 
-// unaryInterceptor serves a unary RPC that runs on its own goroutine from the start.
-func (s *Server) unaryInterceptor(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+// serveUnary serves a unary RPC that runs on its own goroutine from the start.
+func (s *Server) serveUnary(ctx context.Context, m *registeredMethod, request any, h grpc.UnaryHandler) (any, error) {
 	c := new(unaryCall)
-	c.initAndRecordStart(ctx, s, s.parseCallMetadata(ctx, info.FullMethod, "unary"), request, handler)
+	c.initAndRecordStart(ctx, s, s.parseCallMetadata(ctx, m), request, h)
 	return c.finishCall(c.serve())
 }
 
@@ -80,58 +75,12 @@ func (c *unaryCall) serve() (any, error) {
 		if err := c.routeToKeyspace(); err != nil {
 			return nil, err
 		}
-		if err := c.checkAdmission(); err != nil {
+		if err := c.server.admit(c, c.metadata, c.request); err != nil {
 			return nil, err
 		}
 		c.passedAdmission = true
 	}
 	return c.handler(c, c.request)
-}
-
-// checkAdmission waits until a restarted member has caught up. It then rejects RPCs that a learner does not
-// serve, RPCs that require a leader while there is none, and RPCs for which the caller lacks permission.
-func (c *unaryCall) checkAdmission() error {
-	s := c.server
-	if !s.backend.IsCaughtUp() {
-		switch c.request.(type) {
-		case *healthpb.HealthCheckRequest:
-		case *pb.StatusRequest:
-			s.setStatusHeaders(c)
-			return rpctypes.ErrGRPCNoLeader
-		default:
-			if err := suspendIfInline(c); err != nil {
-				return err
-			}
-			waitCtx, cancel := context.WithTimeout(c, catchUpTimeout)
-			defer cancel()
-			if err := s.waitUntilCaughtUp(waitCtx); err != nil {
-				return err
-			}
-		}
-	}
-	st := s.backend.Status()
-	if st.IsLearner && !isServedByLearner(c.request) {
-		return rpctypes.ErrGRPCNotSupportedForLearner
-	}
-	// Without a leader, the RPC may wait a long time. Move it to its own goroutine, where its deadline is
-	// enforced.
-	if st.LeaderID == 0 && c.isInline() {
-		return c.suspend(needsGoroutine)
-	}
-	if err := c.metadata.recordAndValidateRequest(st.LeaderID); err != nil {
-		return err
-	}
-	return s.authorizeRequest(c, c.request)
-}
-
-func isServedByLearner(req any) bool {
-	switch r := req.(type) {
-	case *pb.StatusRequest, *healthpb.HealthCheckRequest:
-		return true
-	case *pb.RangeRequest:
-		return r.Serializable
-	}
-	return false
 }
 
 // requestStartTime returns the time from which a request's latency is measured. For a request from a client,
@@ -197,13 +146,13 @@ func (c *unaryCall) finishCall(resp any, err error) (any, error) {
 		err = api.translateErrorIfDeleted(err)
 		r := api.accessPolicy()
 		r.ChargeResponseBytes(c.responseBytes(resp))
-		if err == nil && r != c.accessPolicy && isReadOnlyRequest(c.request) {
+		if err == nil && r != c.accessPolicy && c.metadata.method.readOnly.matches(c.request) {
 			if err = api.checkClientCert(c.Context, false); err != nil {
 				resp = nil
 			}
 		}
 	}
-	if took := time.Since(c.startTime); c.server.recordCallMetrics(c.metadata.methodMetrics, took, err) {
+	if took := time.Since(c.startTime); c.server.recordCallMetrics(c.metadata.method.metrics, took, err) {
 		c.logRequestStats(resp, took)
 	}
 	m, ok := resp.(proto.Message)
@@ -222,17 +171,4 @@ func (c *unaryCall) responseBytes(resp any) int64 {
 		return c.responseReservation.SizeBytes()
 	}
 	return int64(codec.EstimateResponseBytes(m))
-}
-
-// isReadOnlyRequest reports whether a request only reads keys. The server may replace the successful response
-// of such a request with an error. It must never do so for a write, because the client would wrongly conclude
-// that nothing changed.
-func isReadOnlyRequest(request any) bool {
-	switch r := request.(type) {
-	case *pb.RangeRequest, *metastorepb.ChangesRequest:
-		return true
-	case *pb.TxnRequest:
-		return txn.IsReadOnly(r)
-	}
-	return false
 }

@@ -36,11 +36,6 @@ const (
 	healthProbeKey = "health"
 )
 
-// dataMethodPrefixes match the methods that use a keyspace's keys and leases.
-var dataMethodPrefixes = []string{
-	"/etcdserverpb.KV/", "/etcdserverpb.Watch/", "/etcdserverpb.Lease/", "/v3lockpb.", "/v3electionpb.",
-}
-
 // unknownHostCaller is a client that addresses the default keyspace under an unknown host.
 type unknownHostCaller struct {
 	host, remoteAddr string
@@ -49,11 +44,9 @@ type unknownHostCaller struct {
 }
 
 // findUnknownHostCaller returns the caller of an RPC to the default keyspace, or nil if its host is known or
-// does not matter. Administration must work with any address, so MetaStore's own tools are exempt, and so are
-// the methods that do not use keys or leases.
-func (r *keyspaceRouter) findUnknownHostCaller(ctx context.Context, method string) *unknownHostCaller {
-	if len(r.keyspaceDomains) == 0 || method == pb.KV_Compact_FullMethodName ||
-		!slices.ContainsFunc(dataMethodPrefixes, func(p string) bool { return strings.HasPrefix(method, p) }) {
+// does not matter. Administration must work with any address, so MetaStore's own tools are exempt.
+func (r *keyspaceRouter) findUnknownHostCaller(ctx context.Context) *unknownHostCaller {
+	if len(r.keyspaceDomains) == 0 {
 		return nil
 	}
 	host, remoteAddr := httpapi.RequestOrigin(ctx)

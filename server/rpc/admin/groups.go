@@ -19,9 +19,6 @@ type GroupsServer struct {
 func NewGroupsServer(o Options) *GroupsServer { return &GroupsServer{opts: o} }
 
 func (s *GroupsServer) Add(ctx context.Context, _ *metastorepb.GroupAddRequest) (*metastorepb.GroupAddResponse, error) {
-	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
-		return nil, err
-	}
 	if s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelRaftGroups {
 		if _, err := s.opts.Backend.FinishUpgrade(ctx); err != nil {
 			return nil, rpcerr.ToGRPC(wrapUpgradeError("adding a second Raft group", err))

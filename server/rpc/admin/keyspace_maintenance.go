@@ -18,7 +18,7 @@ import (
 // credentials.
 
 func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCompactRequest) (*metastorepb.KeyspaceCompactResponse, error) {
-	k, err := s.authorizeAndGetKeyspace(ctx, r.Name)
+	k, err := s.currentKeyspace(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCo
 }
 
 func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDisarmRequest) (*metastorepb.KeyspaceDisarmResponse, error) {
-	k, err := s.authorizeAndGetKeyspace(ctx, r.Name)
+	k, err := s.currentKeyspace(ctx, r.Name)
 	if err == nil {
 		err = s.disarmAlarms(ctx, k, pb.AlarmType_NONE)
 	}
@@ -45,12 +45,8 @@ func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDis
 	return &metastorepb.KeyspaceDisarmResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
-// authorizeAndGetKeyspace checks that the caller is a cluster administrator, and returns the named keyspace once this
-// member has applied all its acknowledged writes.
-func (s *KeyspacesServer) authorizeAndGetKeyspace(ctx context.Context, name string) (*state.Keyspace, error) {
-	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
-		return nil, err
-	}
+// currentKeyspace returns the named keyspace once this member has applied all its acknowledged writes.
+func (s *KeyspacesServer) currentKeyspace(ctx context.Context, name string) (*state.Keyspace, error) {
 	api, err := s.opts.DefaultServer.ResolveTenantServer(ctx, name)
 	if err != nil {
 		return nil, err

@@ -237,9 +237,6 @@ func (s *KeyspacesServer) updateSettingsByFullReplace(ctx context.Context, k *st
 }
 
 func (s *KeyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveRequest) (*metastorepb.KeyspaceMoveResponse, error) {
-	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
-		return nil, err
-	}
 	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err == nil {
 		err = s.opts.Catalog.MoveKeyspace(ctx, identity, r.Name, state.GroupID(r.Group))

@@ -16,14 +16,10 @@ import (
 type GRPCMetrics struct {
 	rpcsStarted, rpcsHandled, messagesReceived, messagesSent *prometheus.CounterVec
 	handlingSeconds                                          *prometheus.HistogramVec // nil if histograms are disabled
-	// metricsByMethod is keyed by full method name. AddServices fills it before the first RPC, and it is read-only
-	// afterwards.
-	metricsByMethod map[string]*MethodMetrics
 }
 
 // MethodMetrics holds the counters of a single gRPC method.
 type MethodMetrics struct {
-	FullMethodName string // "/package.Service/Method"
 	// RPCsStarted counts RPCs. MessagesReceived and MessagesSent count messages.
 	RPCsStarted, MessagesReceived, MessagesSent prometheus.Counter
 
@@ -43,7 +39,6 @@ func NewGRPCMetrics(histograms bool) *GRPCMetrics {
 		rpcsHandled:      counter("grpc_server_handled_total", "Total number of RPCs completed on the server, regardless of success or failure.", "grpc_code"),
 		messagesReceived: counter("grpc_server_msg_received_total", "Total number of RPC stream messages received on the server."),
 		messagesSent:     counter("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server."),
-		metricsByMethod:  map[string]*MethodMetrics{},
 	}
 	if histograms {
 		m.handlingSeconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -63,23 +58,6 @@ func (m *GRPCMetrics) Register(r *prometheus.Registry) error {
 	return err
 }
 
-// AddServices creates the counters for all methods of the services, so that they are exported before the first RPC.
-// Methods that are already known keep their counters.
-func (m *GRPCMetrics) AddServices(services map[string]grpc.ServiceInfo) {
-	for service, info := range services {
-		for _, method := range info.Methods {
-			name := "/" + service + "/" + method.Name
-			if m.metricsByMethod[name] == nil {
-				m.metricsByMethod[name] = m.newMethodMetrics(grpcTypeLabel(method), service, method.Name)
-				m.metricsByMethod[name].FullMethodName = name
-			}
-		}
-	}
-}
-
-// ForMethod returns the counters for a full method name.
-func (m *GRPCMetrics) ForMethod(name string) *MethodMetrics { return m.metricsByMethod[name] }
-
 func grpcTypeLabel(m grpc.MethodInfo) string {
 	switch {
 	case m.IsClientStream && m.IsServerStream:
@@ -92,7 +70,9 @@ func grpcTypeLabel(m grpc.MethodInfo) string {
 	return "unary"
 }
 
-func (m *GRPCMetrics) newMethodMetrics(labels ...string) *MethodMetrics {
+// ForMethod returns the counters of a method, which are exported from then on, even before its first RPC.
+func (m *GRPCMetrics) ForMethod(service string, method grpc.MethodInfo) *MethodMetrics {
+	labels := []string{grpcTypeLabel(method), service, method.Name}
 	c := &MethodMetrics{
 		labelValues: labels, grpcMetrics: m,
 		RPCsStarted: m.rpcsStarted.WithLabelValues(labels...), MessagesReceived: m.messagesReceived.WithLabelValues(labels...), MessagesSent: m.messagesSent.WithLabelValues(labels...),
@@ -126,11 +106,10 @@ func (c *MethodMetrics) ObserveHandled(took time.Duration, err error) {
 }
 
 // ServeAndCountStream serves a stream with next, and counts the RPC and its messages.
-func (m *GRPCMetrics) ServeAndCountStream(srv any, stream grpc.ServerStream, method string, next grpc.StreamHandler) error {
-	c := m.metricsByMethod[method]
+func (c *MethodMetrics) ServeAndCountStream(stream grpc.ServerStream, next func(grpc.ServerStream) error) error {
 	begin := time.Now()
 	c.RPCsStarted.Inc()
-	err := next(srv, &messageCountingStream{stream, c})
+	err := next(&messageCountingStream{stream, c})
 	c.ObserveHandled(time.Since(begin), err)
 	return err
 }

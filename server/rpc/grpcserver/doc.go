@@ -4,7 +4,7 @@
 //
 // One goroutine reads each connection. A unary RPC starts on a pooled goroutine once its request is complete.
 // Small requests can instead be served inline on the reading goroutine, which must never block
-// (Options.InlineFactoryByMethod). All goroutines append their frames to the connection's write buffer, and the
+// (MethodOptions.InlineFactory). All goroutines append their frames to the connection's write buffer, and the
 // first of them writes it for all. An RPC thus costs at most one goroutine wake-up and a share of two system
 // calls, and an idle connection costs one goroutine.
 //

@@ -146,16 +146,26 @@ func options() Options {
 	return Options{
 		Credentials: insecure.NewCredentials(), Codec: encoding.GetCodecV2(grpcproto.Name),
 		MaxRecvMessageBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, MaxUnbudgetedResponseBytes: 1 << 20,
-		StallTimeout:          time.Hour,
-		KeepaliveEnforcement:  keepalive.EnforcementPolicy{MinTime: time.Second},
-		Keepalive:             keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
-		InlineFactoryByMethod: map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: deleteInline}, MaxInlineRequestBytes: 100,
-		UnaryInterceptor: func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-			return next(ctx, r)
-		},
-		StreamInterceptor: func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			return next(srv, s)
-		},
+		StallTimeout:         time.Hour,
+		KeepaliveEnforcement: keepalive.EnforcementPolicy{MinTime: time.Second},
+		Keepalive:            keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
+		ConfigureMethod:      withInline(pb.KV_DeleteRange_FullMethodName, deleteInline), MaxInlineRequestBytes: 100,
+	}
+}
+
+// withInline returns an Options.ConfigureMethod that serves one method inline, and intercepts nothing.
+func withInline(method string, factory InlineHandlerFactory) func(MethodDesc) MethodOptions {
+	return func(d MethodDesc) (o MethodOptions) {
+		o.UnaryInterceptor = func(c context.Context, r any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
+			return h(c, r)
+		}
+		o.StreamInterceptor = func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+			return h(srv, s)
+		}
+		if d.FullName() == method {
+			o.InlineFactory = factory
+		}
+		return o
 	}
 }
 

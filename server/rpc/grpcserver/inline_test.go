@@ -63,12 +63,12 @@ func TestResponseWaitsForClientWindow(t *testing.T) {
 func TestRespondAfterConnectionCloses(t *testing.T) {
 	calls := make(chan *DeferredCall)
 	r := startWith(t, func(o *Options) {
-		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
+		o.ConfigureMethod = withInline(pb.KV_DeleteRange_FullMethodName, func(context.Context) InlineHandler {
 			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				calls <- d
 				return nil, InlineDeferred
 			}
-		}}
+		})
 	})
 	w := dialRaw(t, r.addr)
 	c := r.onlyConn(t)
@@ -97,7 +97,7 @@ func TestCancelAfterContinue(t *testing.T) {
 func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 	began, release := make(chan struct{}), make(chan struct{})
 	r := startWith(t, func(o *Options) {
-		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.Maintenance_Defragment_FullMethodName: func(context.Context) InlineHandler {
+		o.ConfigureMethod = withInline(pb.Maintenance_Defragment_FullMethodName, func(context.Context) InlineHandler {
 			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				before(d)
 				d.HandOffToWorker(func(context.Context) (any, error) {
@@ -108,7 +108,7 @@ func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 				after(d)
 				return nil, InlineDeferred
 			}
-		}}
+		})
 	})
 	w := dialRaw(t, r.addr)
 	w.headers(1, false, ":path", pb.Maintenance_Defragment_FullMethodName)
@@ -145,14 +145,14 @@ func TestOnCancelIsCalledOnce(t *testing.T) {
 // canceled.
 func TestRecycledStreamsGetOwnResponses(t *testing.T) {
 	r := startWith(t, func(o *Options) {
-		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
+		o.ConfigureMethod = withInline(pb.KV_DeleteRange_FullMethodName, func(context.Context) InlineHandler {
 			return func(d *DeferredCall, request, _ []byte) ([]byte, InlineResult) {
 				answer := &pb.DeleteRangeResponse{Deleted: int64(len(request))}
 				d.RunOnWorker(func() { d.Respond(answer, nil) })
 				d.NotifyOnCancel(cancelListenerFunc(func() { d.Respond(nil, context.Canceled) }))
 				return nil, InlineDeferred
 			}
-		}}
+		})
 	})
 	var clients sync.WaitGroup
 	for i := range 16 {

@@ -94,8 +94,8 @@ func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
 		h.setRejection(http.StatusOK, codes.Unimplemented, "%s", s.unknownMethodMessage(pseudo[":path"]))
 	}
 	h.ctx = metadata.NewIncomingContext(ctx, md)
-	if h.method != nil && h.method.inlineHandlerFactory != nil && h.rejectionStatus == nil && !h.isMalformed && h.compressor == nil {
-		h.inlineHandler = h.method.inlineHandlerFactory(h.ctx)
+	if h.method != nil && h.method.InlineFactory != nil && h.rejectionStatus == nil && !h.isMalformed && h.compressor == nil {
+		h.inlineHandler = h.method.InlineFactory(h.ctx)
 	}
 	return h
 }

@@ -39,9 +39,6 @@ type Options struct {
 	// of Keepalive are used, and over TLS clients may ping as often as they like.
 	KeepaliveEnforcement keepalive.EnforcementPolicy
 	Keepalive            keepalive.ServerParameters
-	// InlineFactoryByMethod maps the full names of unary methods to factories of non-blocking handlers, which
-	// run directly on the goroutine that reads the connection.
-	InlineFactoryByMethod map[string]InlineHandlerFactory
 	// MaxInlineRequestBytes is the size of the largest request that is handled directly on the goroutine that
 	// reads the connection (see InlineHandler).
 	MaxInlineRequestBytes int
@@ -55,10 +52,32 @@ type Options struct {
 	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
 	// the stream is reset, which frees the response's memory for others. The default is one minute.
 	SendTimeout time.Duration
-	// StreamMethodsWithSendTimeout lists the full names of the streaming methods to which SendTimeout also applies.
-	StreamMethodsWithSendTimeout []string
-	UnaryInterceptor             grpc.UnaryServerInterceptor
-	StreamInterceptor            grpc.StreamServerInterceptor
+	// ConfigureMethod is called once for each method that is registered.
+	ConfigureMethod func(MethodDesc) MethodOptions
+}
+
+// MethodDesc describes a method that is being registered.
+type MethodDesc struct {
+	grpc.MethodInfo
+	ServiceName string
+	// Service is the implementation of the service.
+	Service any
+	// UnaryHandler is nil for a streaming method.
+	UnaryHandler grpc.MethodHandler
+}
+
+// FullName returns "/package.Service/Method".
+func (d MethodDesc) FullName() string { return "/" + d.ServiceName + "/" + d.Name }
+
+// MethodOptions configures one method. The interceptor for its kind of RPC is required.
+type MethodOptions struct {
+	UnaryInterceptor  grpc.UnaryServerInterceptor
+	StreamInterceptor grpc.StreamServerInterceptor
+	// InlineFactory, if not nil, creates non-blocking handlers for a unary method. They run directly on the
+	// goroutine that reads the connection, and bypass UnaryInterceptor.
+	InlineFactory InlineHandlerFactory
+	// HasSendTimeout applies Options.SendTimeout to a streaming method.
+	HasSendTimeout bool
 }
 
 // FastPathCodec is an optional interface for codecs that can encode some messages with fewer copies than
@@ -75,12 +94,12 @@ type FastPathCodec interface {
 
 // registeredMethod is a registered unary or streaming method.
 type registeredMethod struct {
-	fullName             string // "/package.Service/Method"
-	serviceImpl          any
-	unaryHandler         grpc.MethodHandler
-	streamHandler        grpc.StreamHandler
-	streamInfo           grpc.StreamServerInfo
-	inlineHandlerFactory InlineHandlerFactory
+	MethodOptions
+	fullName      string // "/package.Service/Method"
+	serviceImpl   any
+	unaryHandler  grpc.MethodHandler
+	streamHandler grpc.StreamHandler
+	streamInfo    grpc.StreamServerInfo
 }
 
 // Server serves gRPC, and other HTTP/2 requests if HandleHTTP was called. Register all services
@@ -119,18 +138,24 @@ func NewServer(o Options) *Server {
 // RegisterService implements grpc.ServiceRegistrar.
 func (s *Server) RegisterService(d *grpc.ServiceDesc, impl any) {
 	info := grpc.ServiceInfo{Metadata: d.Metadata}
+	add := func(method grpc.MethodInfo, unary grpc.MethodHandler, stream grpc.StreamHandler) {
+		desc := MethodDesc{MethodInfo: method, ServiceName: d.ServiceName, Service: impl, UnaryHandler: unary}
+		name := desc.FullName()
+		s.methodByFullName[name] = &registeredMethod{
+			MethodOptions: s.opts.ConfigureMethod(desc),
+			fullName:      name, serviceImpl: impl, unaryHandler: unary, streamHandler: stream,
+			streamInfo: grpc.StreamServerInfo{
+				FullMethod: name, IsClientStream: method.IsClientStream, IsServerStream: method.IsServerStream,
+			},
+		}
+		info.Methods = append(info.Methods, method)
+	}
 	for _, m := range d.Methods {
-		name := "/" + d.ServiceName + "/" + m.MethodName
-		s.methodByFullName[name] = &registeredMethod{fullName: name, serviceImpl: impl, unaryHandler: m.Handler, inlineHandlerFactory: s.opts.InlineFactoryByMethod[name]}
-		info.Methods = append(info.Methods, grpc.MethodInfo{Name: m.MethodName})
+		add(grpc.MethodInfo{Name: m.MethodName}, m.Handler, nil)
 	}
 	for _, m := range d.Streams {
-		name := "/" + d.ServiceName + "/" + m.StreamName
-		s.methodByFullName[name] = &registeredMethod{
-			fullName: name, serviceImpl: impl, streamHandler: m.Handler,
-			streamInfo: grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams},
-		}
-		info.Methods = append(info.Methods, grpc.MethodInfo{Name: m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams})
+		method := grpc.MethodInfo{Name: m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams}
+		add(method, nil, m.Handler)
 	}
 	s.serviceInfoByName[d.ServiceName] = info
 }

@@ -130,13 +130,13 @@ func (x *stream) run() {
 		return
 	}
 	x.ctx = x.handlerContext()
-	m, s := x.reqHeader.method, x.conn.server
+	m := x.reqHeader.method
 	if m.unaryHandler == nil {
 		defer x.cancel()
-		x.endRPC(finalMessage{}, s.opts.StreamInterceptor(m.serviceImpl, x, &m.streamInfo, m.streamHandler), true)
+		x.endRPC(finalMessage{}, m.StreamInterceptor(m.serviceImpl, x, &m.streamInfo, m.streamHandler), true)
 		return
 	}
-	response, err := m.unaryHandler(m.serviceImpl, x.ctx, x.decodeRequest, s.opts.UnaryInterceptor)
+	response, err := m.unaryHandler(m.serviceImpl, x.ctx, x.decodeRequest, m.UnaryInterceptor)
 	x.sendUnaryResponse(response, err, true)
 }
 

@@ -284,12 +284,12 @@ func TestStop(t *testing.T) {
 func TestDeferredResponse(t *testing.T) {
 	later := make(chan *DeferredCall)
 	r := startWith(t, func(o *Options) {
-		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.KV_Txn_FullMethodName: func(context.Context) InlineHandler {
+		o.ConfigureMethod = withInline(pb.KV_Txn_FullMethodName, func(context.Context) InlineHandler {
 			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				later <- d
 				return nil, InlineDeferred
 			}
-		}}
+		})
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()

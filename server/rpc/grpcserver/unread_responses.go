@@ -2,7 +2,6 @@ package grpcserver
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -79,7 +78,7 @@ func (c *conn) addUnbudgetedResponseBytes(n int) {
 // timeout frees the memory of responses that clients normally read immediately. It does not apply to watches,
 // which a client may read at its own pace.
 func (x *stream) hasSendTimeout() bool {
-	return x.reqHeader.isPlainHTTP || x.finalStatus != nil && x.isUnary() || slices.Contains(x.conn.server.opts.StreamMethodsWithSendTimeout, x.reqHeader.method.fullName)
+	return x.reqHeader.isPlainHTTP || x.finalStatus != nil && x.isUnary() || x.reqHeader.method.HasSendTimeout
 }
 
 // armSendTimeout starts the timer that resets streams whose client has stopped reading.

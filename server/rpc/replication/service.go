@@ -32,12 +32,9 @@ type Service struct {
 // Service returns the Replicas service of the Manager.
 func (m *Manager) Service() *Service { return &Service{m: m} }
 
-// serve authorizes the caller, calls do with the current state of the named keyspace, and returns its status.
+// serve calls do with the current state of the named keyspace, and returns its status.
 func (s *Service) serve(ctx context.Context, name string, do func(keyspace) error) (*metastorepb.ReplicaStatusResponse, error) {
 	o, k := s.m.opts, s.m.defaultKeyspace()
-	if err := o.DefaultServer.RequireAdmin(ctx); err != nil {
-		return nil, err
-	}
 	if name != "" && name != defaultKeyspaceName {
 		tenant, err := o.DefaultServer.ResolveTenantServer(ctx, name)
 		if err != nil {
@@ -64,11 +61,14 @@ func (s *Service) Status(ctx context.Context, r *metastorepb.ReplicaStatusReques
 	return s.serve(ctx, r.Keyspace, func(keyspace) error { return nil })
 }
 
-// Start implements metastorepb.ReplicasServer.
+// Start implements metastorepb.ReplicasServer. It validates the source before it checks the caller's permission.
 func (s *Service) Start(ctx context.Context, r *metastorepb.ReplicaStartRequest) (*metastorepb.ReplicaStatusResponse, error) {
 	config, err := parseSource(r.Source)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if err := s.m.opts.DefaultServer.RequireAdmin(ctx); err != nil {
+		return nil, err
 	}
 	return s.serve(ctx, r.Keyspace, func(k keyspace) error {
 		if err := checkFeatureLevel(k, "this cluster"); err != nil {
