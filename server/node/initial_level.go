@@ -17,7 +17,7 @@ import (
 // An existing cluster whose binaries were upgraded must not be raised automatically, because it must be able
 // to roll back. If it is empty, nothing in the replicated state distinguishes it from a new cluster. So each
 // initial member records in its MARKER file the level that it supported at bootstrap, and the level is raised
-// only as far as these records allow; see datadir.MemberMetadata.InitialLevel.
+// only as far as these records allow; see datadir.MemberMetadata.InitialFeatureLevel.
 
 const (
 	// featureLevelRaiseRetryInterval is the time between two attempts to raise a new cluster to its initial

@@ -44,7 +44,7 @@ func stopNodes(t *testing.T, nodes ...*Node) {
 	}
 }
 
-// dropInitialLevel removes InitialLevel from a stopped member's MARKER file, as an older version would when
+// dropInitialLevel removes InitialFeatureLevel from a stopped member's MARKER file, as an older version would when
 // it rewrites the file.
 func dropInitialLevel(t *testing.T, c config.Config) {
 	t.Helper()

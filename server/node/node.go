@@ -214,7 +214,7 @@ func (n *Node) newDriverConfig(id state.GroupID, engines *raftgroup.Engines, m *
 	groups := 1 + len(n.storage.FirstGroupStateMachine().AdditionalGroups())
 	noVoteTerm := marker.LastNonVotingTerm
 	if id != state.FirstGroup {
-		noVoteTerm = 0 // NoVoteThroughTerm is a term of the first Raft group. It does not apply to other groups, whose terms are independent.
+		noVoteTerm = 0 // LastNonVotingTerm is a term of the first Raft group. It does not apply to other groups, whose terms are independent.
 	}
 	return driver.Config{
 		ID: member, ClusterID: cluster, GroupID: id, Groups: n.raftGroups, IncarnationID: marker.IncarnationID(),

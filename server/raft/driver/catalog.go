@@ -48,7 +48,7 @@ func (cat *Catalog) AwaitKeyspace(ctx context.Context, name string) error {
 // created it yet.
 func (cat *Catalog) CreateKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
 	if i.Importing || cat.minRevisionForKeyspaceName(i.Name) == 0 {
-		// Try to create the keyspace directly. ErrNameOfDeletedKeyspace means that a deleted keyspace had the
+		// Try to create the keyspace directly. ErrNameUsedByDeletedKeyspace means that a deleted keyspace had the
 		// same name, which this member did not know yet; that case is handled below.
 		if k, err := cat.createKeyspace(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrNameUsedByDeletedKeyspace) {
 			return k, err

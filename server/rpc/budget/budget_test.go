@@ -93,7 +93,7 @@ func TestLargeResponsesFinish(t *testing.T) {
 }
 
 // A client that does not read its first response cannot finish a second one. It loses the exclusive right to
-// build a large response (largeReadToken), so that other clients can proceed.
+// build a large response (largeResponsePermit), so that other clients can proceed.
 func TestSlowClientLosesToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
@@ -152,7 +152,7 @@ func TestBlockedKeyspaceLosesToken(t *testing.T) {
 				_, err := readList(t.Context(), b, 1, "second", 72<<20)
 				second <- err
 			}()
-			synctest.Wait() // wait until the read holds largeReadToken and blocks on the budget
+			synctest.Wait() // wait until the read holds largeResponsePermit and blocks on the budget
 			began := time.Now()
 			other, err := readList(t.Context(), b, 2, "other", 20<<20)
 			if took := time.Since(began); err != nil || took > defaultWaitTimeout/10 {
@@ -168,12 +168,12 @@ func TestBlockedKeyspaceLosesToken(t *testing.T) {
 }
 
 // Large ranges that are blocked in one keyspace do not make the short ranges of another keyspace wait for
-// largeReadToken.
+// largeResponsePermit.
 func TestShortListNeedsNoToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
 		reading := b.NewReservationForConn(t.Context(), "reading")
-		if err := errors.Join(reading.Grow(1<<20), reading.Grow(4<<20)); err != nil { // this reservation acquires largeReadToken
+		if err := errors.Join(reading.Grow(1<<20), reading.Grow(4<<20)); err != nil { // this reservation acquires largeResponsePermit
 			t.Fatal(err)
 		}
 		for i := range 20 {

@@ -80,7 +80,7 @@ func (r *largeResponse) Put(b *[]byte) {
 	}
 	if r.hasPreEncodedBuffers {
 		mvcc.ReleaseResponseBuffer(*b)
-		*b = nil // otherwise r.trailingKVs would retain the buffer
+		*b = nil // otherwise r.preEncodedKVs would retain the buffer
 	}
 }
 

@@ -139,7 +139,7 @@ func (o *oracle) compact() {
 	if o.rnd.IntN(2) == 0 {
 		rev = o.ours.Rev()
 	}
-	// For revision 0, see Store.recordCompactionHash. If the last key was deleted at rev, the hash that etcd computes
+	// For revision 0, see hashList.add. If the last key was deleted at rev, the hash that etcd computes
 	// during the compaction covers different rows than HashByRev did before it.
 	etcdDiffers := !anyVisible(o.ours, rev)
 	done, want := o.theirs.Compact(traceutil.TODO(), rev)

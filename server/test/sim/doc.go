@@ -131,16 +131,17 @@
 //   - A process was killed after renaming a new WAL segment. A power failure then lost the name, and synced
 //     appends with it (wal.Log.recover syncs the directory).
 //   - One of two voters was removed and stopped. The other lost the committed removal in a crash, or had not
-//     learned of it yet, and could never be elected again (raftgroup.delayMemberChange,
+//     learned of it yet, and could never be elected again (raftgroup.Group.delayConfChangeUntilDurable,
 //     driver.Driver.HandleOwnRemoval).
 //   - CURRENT had no checksum. After a bit flip it named another engine, so the real engine was removed and
 //     an empty one opened (raftgroup.TestEnginesRejectCorruptCurrent).
 //   - A lease was renewed after its revocation had been proposed, because the clock had jumped back. The
 //     revocation still took effect (lease.TestReportedLeaseStaysExpired).
 //   - A candidate was elected by the other members' votes before its own term was durable. After a power
-//     failure it won the same term again, and overwrote committed entries (raftgroup.holdVotes).
+//     failure it won the same term again, and overwrote committed entries
+//     (raftgroup.Group.delayVoteRequestsUntilDurable).
 //   - The leader of two voters was removed while it had a longer log than the other voter. The other did not
-//     know the commit index, and never got the vote that it needed (raftgroup.favorOnlyVoter).
+//     know the commit index, and never got the vote that it needed (raftgroup.Group.forceVoteForLastVoter).
 //   - One of two voters was removed, and stopped because a learner told it so. The other lost power before it
 //     learned that the removal was committed (raftgroup.ShouldNotifyRemovedMember).
 //   - A member deleted a keyspace and created another with the same name in one batch. It could not find the

@@ -31,7 +31,7 @@ func (s *Scenario) AddFlags(c *Config, fs *pflag.FlagSet) {
 // scenarioRunner prepares, measures and cleans up one run of a benchmark scenario.
 type scenarioRunner interface {
 	// operationKinds returns the names of the operations that the scenario measures, such as "put" and "get".
-	// The first numKindsInTotal of them are included in Report.TotalStats.
+	// The first totalKinds of them are included in Report.TotalStats.
 	operationKinds() (names []string, totalKinds int)
 	prepare(ctx context.Context, rec *latencyRecorder) error
 	// close stops anything that prepare and measure left running.
