@@ -1,4 +1,4 @@
-# Only linters that find bugs are enabled. Style is left to gofmt and code review.
+# Apart from the line length, only linters that find bugs are enabled. Style is left to gofmt and code review.
 version: "2"
 linters:
   default: none
@@ -13,6 +13,7 @@ linters:
     - durationcheck
     - errorlint
     - exhaustive
+    - lll
     - makezero
     - nolintlint
     - unconvert
@@ -30,6 +31,7 @@ linters:
       # Check state.Stage and state.Availability. The linter has no allowlist and RE2 has no negation, so this
       # matches every type whose name starts with neither "Stag" nor "Av".
       ignore-types: '\.([^AS]|A[^v]|S[^t]|St[^a]|Sta[^g])\w*$'
+    lll: {line-length: 140, tab-width: 4}
     misspell:
       ignore-rules: [nmae] # a deliberate typo in a test
     errcheck:
@@ -48,5 +50,11 @@ linters:
     rules:
       - path: (_test\.go|enginetest/)
         linters: [errorlint, errcheck] # tests compare injected errors by identity, and assert on the outcome instead of each error
+      - path: _test\.go
+        linters: [lll] # golines checks the code; raw strings with test data cannot be wrapped
+      - source: '^\s*// \+kubebuilder:'
+        linters: [lll] # a marker must be on one line
 formatters:
-  enable: [gofmt]
+  enable: [gofmt, golines]
+  settings:
+    golines: {max-len: 140, tab-len: 4, reformat-tags: false}

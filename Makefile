@@ -392,6 +392,10 @@ backup-bench: build ## benchmark backing up KEYS keys, concurrent puts, and the 
 # The directories that contain files which are only compiled without RocksDB.
 WITHOUT_ROCKSDB = $(sort $(dir $(shell grep -rlE '^//go:build .*!rocksdb' --include=*.go .)))
 
+.PHONY: format
+format: $(GOLANGCI_LINT) ## format the Go code, and wrap lines that exceed 140 columns
+	@$(GOLANGCI_LINT) fmt
+
 .PHONY: lint
 lint: packages $(GOLANGCI_LINT) ## check formatting, and run vet and the linters; unlike verify, this changes no files
 	@$(STAGE) 'verify: format' hack/test/check.sh format

@@ -32,7 +32,9 @@ func (c *cluster) expectAuthLifecycle(ctx context.Context) {
 
 	By("changing the root password")
 	c.writePassword(ctx, "second")
-	Eventually(func(ctx context.Context) error { return c.tryPassword(ctx, "second") }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
+	Eventually(func(ctx context.Context) error {
+		return c.tryPassword(ctx, "second")
+	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 	Expect(c.tryPassword(ctx, "first")).NotTo(Succeed())
 	first.verifyWrites(ctx, c.rootClient("second"))
 	c.awaitAuthReady(ctx)
@@ -71,7 +73,8 @@ func (c *cluster) awaitAuthReady(ctx context.Context) {
 	Eventually(func(g Gomega, ctx context.Context) {
 		object, err := c.get(ctx)
 		g.Expect(err).NotTo(HaveOccurred())
-		g.Expect(meta.IsStatusConditionTrue(object.Status.Conditions, v1alpha1.ConditionAuthReady)).To(BeTrue(), "conditions %+v", object.Status.Conditions)
+		g.Expect(meta.IsStatusConditionTrue(object.Status.Conditions, v1alpha1.ConditionAuthReady)).
+			To(BeTrue(), "conditions %+v", object.Status.Conditions)
 	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 }
 

@@ -43,7 +43,9 @@ type availabilityChecker struct {
 func (c *cluster) startChecker(ctx context.Context, prefix string, replicas int, edits ...func(*availabilityChecker)) *availabilityChecker {
 	GinkgoHelper()
 	run, cancel := context.WithCancel(context.Background())
-	k := &availabilityChecker{prefix: prefix, ttlSeconds: 15, stop: cancel, failures: map[string]int{}, puts: map[string]int{}, watched: map[string]int{}}
+	k := &availabilityChecker{
+		prefix: prefix, ttlSeconds: 15, stop: cancel, failures: map[string]int{}, puts: map[string]int{}, watched: map[string]int{},
+	}
 	for _, edit := range edits {
 		edit(k)
 	}

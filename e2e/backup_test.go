@@ -44,8 +44,11 @@ var _ = Describe("backups", Ordered, func() {
 			userSecret := &v1alpha1.SecretRef{Name: "mine"}
 			source := &v1alpha1.TLSSource{SecretRef: userSecret}
 			object.Spec.TLS = &v1alpha1.TLSSpec{
-				Client: &v1alpha1.ClientTLS{Mode: v1alpha1.TLSRequired, Source: source, ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: userSecret},
-				Peer:   &v1alpha1.PeerTLS{Mode: v1alpha1.TLSRequired, Source: source},
+				Client: &v1alpha1.ClientTLS{
+					Mode: v1alpha1.TLSRequired, Source: source,
+					ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: userSecret,
+				},
+				Peer: &v1alpha1.PeerTLS{Mode: v1alpha1.TLSRequired, Source: source},
 			}
 			object.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
 		})
@@ -105,7 +108,8 @@ var _ = Describe("backups", Ordered, func() {
 			Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 				Schedule: "@yearly", TimeZone: "Europe/Berlin", Retention: &v1alpha1.BackupRetention{KeepLast: ptr.To(int32(1))},
 				Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
-					ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("scheduled")},
+					ClusterRef:     v1alpha1.ClusterRef{Name: c.key.Name},
+					BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("scheduled")},
 					DeletionPolicy: v1alpha1.ArtifactDelete,
 				}},
 			},
@@ -113,7 +117,8 @@ var _ = Describe("backups", Ordered, func() {
 		Expect(env.client.Create(ctx, s)).To(Succeed())
 		var first string
 		for _, word := range []string{"first", "second"} {
-			_, err := env.runKubectl(ctx, "", "-n", namespace, "annotate", "--overwrite", "metastorebackupschedule/yearly", v1alpha1.AnnotationBackupNow+"="+word)
+			_, err := env.runKubectl(ctx, "", "-n", namespace, "annotate", "--overwrite",
+				"metastorebackupschedule/yearly", v1alpha1.AnnotationBackupNow+"="+word)
 			Expect(err).NotTo(HaveOccurred())
 			Eventually(func(g Gomega, ctx context.Context) {
 				g.Expect(env.client.Get(ctx, client.ObjectKeyFromObject(s), s)).To(Succeed())
@@ -126,9 +131,11 @@ var _ = Describe("backups", Ordered, func() {
 			}
 		}
 		Eventually(func(ctx context.Context) bool {
-			return apierrors.IsNotFound(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: first}, &v1alpha1.MetaStoreBackup{}))
+			return apierrors.IsNotFound(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: first},
+				&v1alpha1.MetaStoreBackup{}))
 		}).WithContext(ctx).WithTimeout(readyTimeout).Should(BeTrue(), "backup %s was not deleted", first)
-		Eventually(backupEvents).WithContext(ctx).WithArguments(namespace, first).WithTimeout(progressTimeout).Should(ContainElement("ArtifactDeleted"))
+		Eventually(backupEvents).WithContext(ctx).WithArguments(namespace, first).WithTimeout(progressTimeout).
+			Should(ContainElement("ArtifactDeleted"))
 	}, NodeTimeout(2*readyTimeout))
 
 	It("fail with a reason if the destination is missing or unreachable", func(ctx context.Context) {
@@ -136,7 +143,9 @@ var _ = Describe("backups", Ordered, func() {
 			s.ActiveDeadlineSeconds, s.BackoffLimit = ptr.To(int64(150)), ptr.To(int32(0))
 		}
 		c.createBackup(ctx, "no-claim", func(s *v1alpha1.MetaStoreBackupSpec) {
-			s.Destination, s.ActiveDeadlineSeconds = v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: "none"}}, ptr.To(int64(10))
+			s.Destination, s.ActiveDeadlineSeconds = v1alpha1.BackupDestination{
+				PVC: &v1alpha1.PVCDestination{ClaimName: "none"},
+			}, ptr.To(int64(10))
 		})
 		Expect(env.client.Create(ctx, &corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "s3"},
@@ -144,7 +153,8 @@ var _ = Describe("backups", Ordered, func() {
 		})).To(Succeed())
 		c.createBackup(ctx, "no-store", failFast, func(s *v1alpha1.MetaStoreBackupSpec) {
 			s.Destination = v1alpha1.BackupDestination{ObjectStore: &v1alpha1.ObjectStoreDestination{
-				Endpoint: "http://" + c.memberHost(0) + ":1", Bucket: "none", Region: "a", CredentialsSecretRef: &v1alpha1.SecretRef{Name: "s3"},
+				Endpoint: "http://" + c.memberHost(0) + ":1", Bucket: "none", Region: "a",
+				CredentialsSecretRef: &v1alpha1.SecretRef{Name: "s3"},
 			}}
 		})
 		c.awaitBackupFailed(ctx, "no-claim", "ClaimMissing")
@@ -158,7 +168,9 @@ var _ = Describe("backups", Ordered, func() {
 	It("are taken before a cluster is deleted with its volumes", func(ctx context.Context) {
 		w.verifyWrites(ctx, etcd)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
-			object.Spec.DeletionPolicy, object.Spec.DeletionBackup = v1alpha1.DeletionBackup, &v1alpha1.BackupSettings{Destination: backupPVCDestination("last")}
+			object.Spec.DeletionPolicy, object.Spec.DeletionBackup = v1alpha1.DeletionBackup, &v1alpha1.BackupSettings{
+				Destination: backupPVCDestination("last"),
+			}
 		})
 		Eventually(func(g Gomega, ctx context.Context) {
 			object, err := c.get(ctx)
@@ -198,7 +210,8 @@ func (c *cluster) createBackup(ctx context.Context, name string, edits ...func(*
 	b := &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.key.Namespace, Name: name},
 		Spec: v1alpha1.MetaStoreBackupSpec{
-			ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("asked-for")},
+			ClusterRef:     v1alpha1.ClusterRef{Name: c.key.Name},
+			BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("asked-for")},
 		},
 	}
 	for _, edit := range edits {
@@ -219,7 +232,8 @@ func (c *cluster) awaitBackupFailed(ctx context.Context, name, reason string) {
 	GinkgoHelper()
 	b := c.awaitBackupFinished(ctx, name, v1alpha1.ConditionFailed)
 	Expect(meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal(reason), "%+v", b.Status.Conditions)
-	Eventually(backupEvents).WithContext(ctx).WithArguments(c.key.Namespace, name).WithTimeout(progressTimeout).Should(ContainElement(reason))
+	Eventually(backupEvents).WithContext(ctx).WithArguments(c.key.Namespace, name).WithTimeout(progressTimeout).
+		Should(ContainElement(reason))
 }
 
 func (c *cluster) awaitBackupFinished(ctx context.Context, name, condition string) *v1alpha1.MetaStoreBackup {

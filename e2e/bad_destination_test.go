@@ -34,7 +34,8 @@ func (c *cluster) expectBadDestinations(ctx context.Context) {
 	c.createBackup(ctx, "read-only", on("read-only", 3)) // not retryable, despite the backoff limit
 	c.awaitBackupFailed(ctx, "full", "DestinationFull")
 	c.awaitBackupFailed(ctx, "read-only", "DestinationReadOnly")
-	Eventually(c.jobPods).WithContext(ctx).WithArguments("read-only-take").WithTimeout(progressTimeout).Should(BeEmpty(), "the backup was retried")
+	Eventually(c.jobPods).WithContext(ctx).WithArguments("read-only-take").WithTimeout(progressTimeout).
+		Should(BeEmpty(), "the backup was retried")
 	for _, v := range []smallVolume{full, readOnly} {
 		Expect(v.sh(ctx, "cd "+v.dir+"; find . -type f -exec cat {} +")).To(Equal("kept"), "contents of %s", v.dir)
 	}
@@ -55,7 +56,9 @@ func (e *environment) createSmallVolume(ctx context.Context, namespace, name str
 	v := smallVolume{node: e.schedulableNode(ctx), dir: "/run/" + namespace + "-" + name}
 	v.sh(ctx, fmt.Sprintf("mkdir %[1]s; mount -t tmpfs -o size=24k,mode=0777 tmpfs %[1]s; printf kept >%[1]s/kept", v.dir))
 	DeferCleanup(func(ctx context.Context) { v.sh(ctx, fmt.Sprintf("umount %[1]s; rmdir %[1]s", v.dir)) })
-	modes, size := []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("24Ki")}
+	modes, size := []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, corev1.ResourceList{
+		corev1.ResourceStorage: resource.MustParse("24Ki"),
+	}
 	volume := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: namespace + "-" + name},
 		Spec: corev1.PersistentVolumeSpec{
@@ -63,7 +66,9 @@ func (e *environment) createSmallVolume(ctx context.Context, namespace, name str
 			PersistentVolumeSource: corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: v.dir}},
 			ClaimRef:               &corev1.ObjectReference{Namespace: namespace, Name: name},
 			NodeAffinity: &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
-				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: corev1.LabelHostname, Operator: corev1.NodeSelectorOpIn, Values: []string{v.node}}},
+				MatchExpressions: []corev1.NodeSelectorRequirement{
+					{Key: corev1.LabelHostname, Operator: corev1.NodeSelectorOpIn, Values: []string{v.node}},
+				},
 			}}}},
 		},
 	}
@@ -72,7 +77,8 @@ func (e *environment) createSmallVolume(ctx context.Context, namespace, name str
 	Expect(e.client.Create(ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
 		Spec: corev1.PersistentVolumeClaimSpec{
-			AccessModes: modes, StorageClassName: ptr.To(""), VolumeName: volume.Name, Resources: corev1.VolumeResourceRequirements{Requests: size},
+			AccessModes: modes, StorageClassName: ptr.To(""), VolumeName: volume.Name,
+			Resources: corev1.VolumeResourceRequirements{Requests: size},
 		},
 	})).To(Succeed())
 	return v

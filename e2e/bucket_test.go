@@ -53,7 +53,8 @@ func startBucket(ctx context.Context) *bucket {
 	Expect(err).NotTo(HaveOccurred())
 	b.ca = created.CABundle
 	dir := GinkgoT().TempDir()
-	cert, key, objects, sidecar := filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, "objects"), filepath.Join(dir, "sidecar")
+	cert, key, objects, sidecar := filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir,
+		"objects"), filepath.Join(dir, "sidecar")
 	Expect(os.WriteFile(cert, created.Cert, 0o600)).To(Succeed())
 	Expect(os.WriteFile(key, created.Key, 0o600)).To(Succeed())
 	Expect(os.Mkdir(objects, 0o700)).To(Succeed())
@@ -147,7 +148,8 @@ func (b *bucket) writeSecrets(ctx context.Context, namespace string) {
 		"wrong":     {v1alpha1.StoreKeyAccessKeyID: bucketUser, v1alpha1.StoreKeySecretAccessKey: "another-key"},
 		"keys":      {v1alpha1.EncryptionKeyRecipients: key.Recipient().String(), v1alpha1.EncryptionKeyIdentity: key.String()},
 	} {
-		Expect(env.client.Create(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, StringData: data})).To(Succeed())
+		Expect(env.client.Create(ctx,
+			&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, StringData: data})).To(Succeed())
 	}
 }
 

@@ -23,7 +23,9 @@ type cluster struct {
 }
 
 // createCluster creates a small cluster with a typical spec.
-func createCluster(ctx context.Context, namespace, name string, engine v1alpha1.Engine, replicas int32, edits ...func(*v1alpha1.MetaStoreCluster)) *cluster {
+func createCluster(
+	ctx context.Context, namespace, name string, engine v1alpha1.Engine, replicas int32, edits ...func(*v1alpha1.MetaStoreCluster),
+) *cluster {
 	GinkgoHelper()
 	object := &v1alpha1.MetaStoreCluster{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
@@ -31,8 +33,10 @@ func createCluster(ctx context.Context, namespace, name string, engine v1alpha1.
 			Replicas: replicas, Engine: engine, Image: env.serverImage, ImagePullPolicy: corev1.PullIfNotPresent,
 			Storage: v1alpha1.StorageSpec{Size: resource.MustParse("1Gi")},
 			Resources: &v1alpha1.MemberResources{
-				Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("50m"), corev1.ResourceMemory: resource.MustParse("128Mi")},
-				Limits:   corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("512Mi")},
+				Requests: corev1.ResourceList{
+					corev1.ResourceCPU: resource.MustParse("50m"), corev1.ResourceMemory: resource.MustParse("128Mi"),
+				},
+				Limits: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("512Mi")},
 			},
 		},
 	}
@@ -51,7 +55,8 @@ func (c *cluster) get(ctx context.Context) (*v1alpha1.MetaStoreCluster, error) {
 // scale changes spec.replicas as `kubectl scale` does.
 func (c *cluster) scale(ctx context.Context, replicas int32) {
 	GinkgoHelper()
-	_, err := c.env.runKubectl(ctx, "", "-n", c.key.Namespace, "scale", "metastorecluster/"+c.key.Name, fmt.Sprintf("--replicas=%d", replicas))
+	_, err := c.env.runKubectl(ctx, "", "-n", c.key.Namespace, "scale", "metastorecluster/"+c.key.Name,
+		fmt.Sprintf("--replicas=%d", replicas))
 	Expect(err).NotTo(HaveOccurred())
 }
 
@@ -132,7 +137,8 @@ func (c *cluster) kill(ctx context.Context, ordinal int) {
 		var pod corev1.Pod
 		g.Expect(c.env.client.Get(ctx, client.ObjectKeyFromObject(&old), &pod)).To(Succeed())
 		g.Expect(podReady(pod)).To(BeTrue(), "the member is not ready again")
-		g.Expect(pod.Status.ContainerStatuses[0].ContainerID).NotTo(Equal(old.Status.ContainerStatuses[0].ContainerID), "the member was not killed")
+		g.Expect(pod.Status.ContainerStatuses[0].ContainerID).
+			NotTo(Equal(old.Status.ContainerStatuses[0].ContainerID), "the member was not killed")
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 }
 
@@ -145,7 +151,8 @@ func (e *environment) crash(ctx context.Context, pod corev1.Pod) {
 	}
 	_, id, _ := strings.Cut(pod.Status.ContainerStatuses[0].ContainerID, "://")
 	Expect(id).NotTo(BeEmpty())
-	e.runOnNode(ctx, pod.Spec.NodeName, `for p in /proc/[0-9]*; do if grep -qs `+id+` "$p/cgroup"; then kill -KILL "${p#/proc/}" || true; fi; done`)
+	e.runOnNode(ctx, pod.Spec.NodeName,
+		`for p in /proc/[0-9]*; do if grep -qs `+id+` "$p/cgroup"; then kill -KILL "${p#/proc/}" || true; fi; done`)
 }
 
 func podReady(pod corev1.Pod) bool {

@@ -12,8 +12,9 @@ import (
 // started members.
 func (c *cluster) expectCtlMemberList(ctx context.Context, members int, flags ...string) {
 	GinkgoHelper()
-	out, err := env.runKubectl(ctx, "", append([]string{"exec", "-n", c.key.Namespace, c.podName(0), "--", "metastore", "ctl", "member", "list",
-		"--dial-timeout=" + progressTimeout.String(), "--command-timeout=" + progressTimeout.String()}, flags...)...)
+	out, err := env.runKubectl(ctx, "",
+		append([]string{"exec", "-n", c.key.Namespace, c.podName(0), "--", "metastore", "ctl", "member", "list",
+			"--dial-timeout=" + progressTimeout.String(), "--command-timeout=" + progressTimeout.String()}, flags...)...)
 	Expect(err).NotTo(HaveOccurred())
 	Expect(strings.Count(out, ", started, ")).To(Equal(members), "%s", out)
 }

@@ -27,10 +27,13 @@ func (e *environment) collectOnFailure(ctx context.Context, namespace string) {
 		GinkgoWriter.Printf("cannot save logs: %v\n", err)
 		return
 	}
-	e.saveOutput(ctx, dir, "objects.txt", "-n", namespace, "get", "metastoreclusters,metastorebackups,metastorebackupschedules,metastorekeyspaces,all,pvc,configmaps,pdb,endpointslices", "-o", "wide")
+	e.saveOutput(ctx, dir, "objects.txt", "-n", namespace, "get",
+		"metastoreclusters,metastorebackups,metastorebackupschedules,metastorekeyspaces,all,pvc,configmaps,pdb,endpointslices",
+		"-o", "wide")
 	e.saveOutput(ctx, dir, "nodes.txt", "get", "nodes", "-o", "wide")
 	e.saveOutput(ctx, dir, "clusters.yaml", "-n", namespace, "get", "metastoreclusters", "-o", "yaml")
-	e.saveOutput(ctx, dir, "describe.txt", "-n", namespace, "describe", "metastoreclusters,metastorebackups,metastorebackupschedules,metastorerestores,metastorekeyspaces,statefulsets,jobs,pods,pvc")
+	e.saveOutput(ctx, dir, "describe.txt", "-n", namespace, "describe",
+		"metastoreclusters,metastorebackups,metastorebackupschedules,metastorerestores,metastorekeyspaces,statefulsets,jobs,pods,pvc")
 	e.saveOutput(ctx, dir, "events.txt", "-n", namespace, "get", "events", "--sort-by=.lastTimestamp")
 	e.saveOutput(ctx, dir, "operator.log", "-n", e.operator.Namespace, "logs", "deployment/"+e.operator.Name, "--timestamps")
 	var pods corev1.PodList
@@ -39,7 +42,8 @@ func (e *environment) collectOnFailure(ctx context.Context, namespace string) {
 	}
 	for _, pod := range pods.Items {
 		e.saveOutput(ctx, dir, pod.Name+".log", "-n", namespace, "logs", pod.Name, "--all-containers", "--timestamps")
-		e.saveOutput(ctx, dir, pod.Name+"-previous.log", "-n", namespace, "logs", pod.Name, "--all-containers", "--timestamps", "--previous")
+		e.saveOutput(ctx, dir, pod.Name+"-previous.log", "-n", namespace, "logs", pod.Name, "--all-containers",
+			"--timestamps", "--previous")
 	}
 	GinkgoWriter.Printf("saved objects, events and logs in %s\n", dir)
 }

@@ -75,7 +75,8 @@ var _ = Describe("the Helm chart", Ordered, Serial, func() {
 		pods := c.podUIDs(ctx)
 		r.remove(ctx)
 		Eventually(func(ctx context.Context) bool {
-			return apierrors.IsNotFound(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: r.deployment()}, &appsv1.Deployment{}))
+			return apierrors.IsNotFound(env.client.Get(ctx,
+				client.ObjectKey{Namespace: namespace, Name: r.deployment()}, &appsv1.Deployment{}))
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(BeTrue())
 		out, err := env.runKubectl(ctx, "", "get", "crd", "-o", "name")
 		Expect(err).NotTo(HaveOccurred())
@@ -119,7 +120,8 @@ func (c *cluster) awaitReconciled(ctx context.Context, n int32) {
 // scaleOperator scales the operator Deployment of config/default and waits for the result.
 func (e *environment) scaleOperator(ctx context.Context, replicas int32) {
 	GinkgoHelper()
-	_, err := e.runKubectl(ctx, "", "-n", e.operator.Namespace, "scale", "deployment/"+e.operator.Name, fmt.Sprintf("--replicas=%d", replicas))
+	_, err := e.runKubectl(ctx, "", "-n", e.operator.Namespace, "scale", "deployment/"+e.operator.Name,
+		fmt.Sprintf("--replicas=%d", replicas))
 	Expect(err).NotTo(HaveOccurred())
 	Eventually(func(g Gomega, ctx context.Context) {
 		var d appsv1.Deployment

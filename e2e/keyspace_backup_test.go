@@ -25,78 +25,87 @@ var _ = Describe("a keyspace", func() {
 	BeforeEach(func(ctx context.Context) { namespace = env.createNamespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("is backed up, restored in place and into another cluster, gets a final backup, and survives the recreation of all objects", func(ctx context.Context) {
-		here := createCluster(ctx, namespace, "here", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS, func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.DeletionPolicy = v1alpha1.DeletionDelete
-		})
-		there := createCluster(ctx, namespace, "there", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS)
-		blue := here.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{
-			DeletionPolicy: v1alpha1.KeyspaceBackup, DeletionBackup: &v1alpha1.BackupSettings{Destination: backupPVCDestination("last")},
-		})
-		etcd := here.openKeyspace(ctx, blue)
-		saved := putKeys(ctx, etcd, "saved/")
-		backup := here.backUpKeyspace(ctx, "blue")
+	It("is backed up, restored in place and into another cluster, gets a final backup, and survives the recreation of all objects",
+		func(ctx context.Context) {
+			here := createCluster(ctx, namespace, "here", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS,
+				func(c *v1alpha1.MetaStoreCluster) {
+					c.Spec.DeletionPolicy = v1alpha1.DeletionDelete
+				})
+			there := createCluster(ctx, namespace, "there", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS)
+			blue := here.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{
+				DeletionPolicy: v1alpha1.KeyspaceBackup,
+				DeletionBackup: &v1alpha1.BackupSettings{Destination: backupPVCDestination("last")},
+			})
+			etcd := here.openKeyspace(ctx, blue)
+			saved := putKeys(ctx, etcd, "saved/")
+			backup := here.backUpKeyspace(ctx, "blue")
 
-		By("restoring it in place")
-		putKeys(ctx, etcd, "lost/")
-		_, before := readKeys(ctx, etcd, "")
-		here.restoreKeyspace(ctx, "blue", backup)
-		keys, after := readKeys(ctx, etcd, "")
-		Expect(keys).To(Equal(saved))
-		Expect(after).To(BeNumerically(">", before), "the keyspace's revision decreased")
+			By("restoring it in place")
+			putKeys(ctx, etcd, "lost/")
+			_, before := readKeys(ctx, etcd, "")
+			here.restoreKeyspace(ctx, "blue", backup)
+			keys, after := readKeys(ctx, etcd, "")
+			Expect(keys).To(Equal(saved))
+			Expect(after).To(BeNumerically(">", before), "the keyspace's revision decreased")
 
-		By("backing up its cluster and all objects")
-		putKeys(ctx, etcd, "last/")
-		all, _ := readKeys(ctx, etcd, "")
-		here.createBackup(ctx, "last-night")
-		here.awaitBackupComplete(ctx, "last-night")
-		objects := here.exportObjects(ctx, "blue", "blue-back")
+			By("backing up its cluster and all objects")
+			putKeys(ctx, etcd, "last/")
+			all, _ := readKeys(ctx, etcd, "")
+			here.createBackup(ctx, "last-night")
+			here.awaitBackupComplete(ctx, "last-night")
+			objects := here.exportObjects(ctx, "blue", "blue-back")
 
-		By("deleting the cluster with its PVCs, and then the keyspace, which still takes its final backup")
-		_, err := env.runKubectl(ctx, "", "-n", namespace, "delete", "--wait=false", "metastorecluster/here", "metastorekeyspace/blue", "metastorerestore/blue-back")
-		Expect(err).NotTo(HaveOccurred())
-		for _, o := range append(objects, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "data-here-0"}}) {
-			env.awaitDeleted(ctx, o.DeepCopyObject().(client.Object))
-		}
-		last := &v1alpha1.MetaStoreBackupList{}
-		Expect(env.client.List(ctx, last, client.InNamespace(namespace), client.HasLabels{v1alpha1.LabelPurpose})).To(Succeed())
-		Expect(last.Items).To(HaveLen(1))
-
-		By("recreating all objects without UID, owner or status, with the cluster's backup on new PVCs")
-		for _, o := range objects {
-			if c, ok := o.(*v1alpha1.MetaStoreCluster); ok {
-				c.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: "recovery"}
+			By("deleting the cluster with its PVCs, and then the keyspace, which still takes its final backup")
+			_, err := env.runKubectl(ctx, "", "-n", namespace, "delete", "--wait=false", "metastorecluster/here",
+				"metastorekeyspace/blue", "metastorerestore/blue-back")
+			Expect(err).NotTo(HaveOccurred())
+			for _, o := range append(objects,
+				&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "data-here-0"}}) {
+				env.awaitDeleted(ctx, o.DeepCopyObject().(client.Object))
 			}
-			Expect(env.client.Create(ctx, o)).To(Succeed())
-		}
-		here.createRestore(ctx, "recovery", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "here", Source: fromBackup("last-night")})
+			last := &v1alpha1.MetaStoreBackupList{}
+			Expect(env.client.List(ctx, last, client.InNamespace(namespace), client.HasLabels{v1alpha1.LabelPurpose})).To(Succeed())
+			Expect(last.Items).To(HaveLen(1))
 
-		By("meanwhile, bootstrapping a keyspace in another cluster from the final backup")
-		green := there.createKeyspace(ctx, "green", v1alpha1.MetaStoreKeyspaceSpec{Bootstrap: &v1alpha1.KeyspaceBootstrap{Restore: "move"}})
-		there.awaitReady(ctx)
-		there.createRestore(ctx, "move", v1alpha1.MetaStoreRestoreSpec{
-			Mode: v1alpha1.RestoreKeyspace, KeyspaceName: "green", Source: fromBackup(last.Items[0].Name),
-		})
-		there.awaitRestore(ctx, "move", v1alpha1.ConditionComplete)
-		moved := there.openKeyspace(ctx, green)
-		expectAllKeys(ctx, moved, all)
+			By("recreating all objects without UID, owner or status, with the cluster's backup on new PVCs")
+			for _, o := range objects {
+				if c, ok := o.(*v1alpha1.MetaStoreCluster); ok {
+					c.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: "recovery"}
+				}
+				Expect(env.client.Create(ctx, o)).To(Succeed())
+			}
+			here.createRestore(ctx, "recovery",
+				v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "here", Source: fromBackup("last-night")})
 
-		By("recreating that cluster on its retained PVCs, without its Secrets")
-		object, err := there.get(ctx)
-		Expect(err).NotTo(HaveOccurred())
-		pod := there.pod(ctx, 0)
-		Expect(env.client.Delete(ctx, object)).To(Succeed())
-		env.awaitDeleted(ctx, &pod)
-		Expect(env.client.Create(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "there"}, Spec: object.Spec})).To(Succeed())
+			By("meanwhile, bootstrapping a keyspace in another cluster from the final backup")
+			green := there.createKeyspace(ctx, "green",
+				v1alpha1.MetaStoreKeyspaceSpec{Bootstrap: &v1alpha1.KeyspaceBootstrap{Restore: "move"}})
+			there.awaitReady(ctx)
+			there.createRestore(ctx, "move", v1alpha1.MetaStoreRestoreSpec{
+				Mode: v1alpha1.RestoreKeyspace, KeyspaceName: "green", Source: fromBackup(last.Items[0].Name),
+			})
+			there.awaitRestore(ctx, "move", v1alpha1.ConditionComplete)
+			moved := there.openKeyspace(ctx, green)
+			expectAllKeys(ctx, moved, all)
 
-		By("using the existing clients with their old certificates")
-		repeated := here.awaitRestore(ctx, "blue-back", v1alpha1.ConditionFailed)
-		Expect(meta.FindStatusCondition(repeated.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
-		expectAllKeys(ctx, here.openKeyspace(ctx, blue), all)
-		expectAllKeys(ctx, etcd, all)
-		there.awaitReady(ctx)
-		expectAllKeys(ctx, moved, all)
-	}, NodeTimeout(2*readyTimeout))
+			By("recreating that cluster on its retained PVCs, without its Secrets")
+			object, err := there.get(ctx)
+			Expect(err).NotTo(HaveOccurred())
+			pod := there.pod(ctx, 0)
+			Expect(env.client.Delete(ctx, object)).To(Succeed())
+			env.awaitDeleted(ctx, &pod)
+			Expect(env.client.Create(ctx, &v1alpha1.MetaStoreCluster{
+				ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "there"}, Spec: object.Spec,
+			})).To(Succeed())
+
+			By("using the existing clients with their old certificates")
+			repeated := here.awaitRestore(ctx, "blue-back", v1alpha1.ConditionFailed)
+			Expect(meta.FindStatusCondition(repeated.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
+			expectAllKeys(ctx, here.openKeyspace(ctx, blue), all)
+			expectAllKeys(ctx, etcd, all)
+			there.awaitReady(ctx)
+			expectAllKeys(ctx, moved, all)
+		}, NodeTimeout(2*readyTimeout))
 })
 
 // exportObjects returns the cluster's Secrets, the cluster, a keyspace and a restore as tools such as Velero
@@ -158,7 +167,8 @@ func (c *cluster) openKeyspace(ctx context.Context, k *v1alpha1.MetaStoreKeyspac
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
 		g.Expect(env.client.Get(ctx, client.ObjectKeyFromObject(k), k)).To(Succeed())
-		g.Expect(meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue(), "%s: %+v", k.Name, k.Status.Conditions)
+		g.Expect(meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)).
+			To(BeTrue(), "%s: %+v", k.Name, k.Status.Conditions)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 	secret := &corev1.Secret{}
 	Expect(env.client.Get(ctx, client.ObjectKey{Namespace: k.Namespace, Name: k.Status.SecretName}, secret)).To(Succeed())
@@ -183,7 +193,8 @@ func (c *cluster) backUpKeyspace(ctx context.Context, name string) string {
 		Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 			Schedule: "@yearly",
 			Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
-				KeyspaceRef: &v1alpha1.KeyspaceRef{Name: name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("scheduled")},
+				KeyspaceRef:    &v1alpha1.KeyspaceRef{Name: name},
+				BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("scheduled")},
 			}},
 		},
 	}

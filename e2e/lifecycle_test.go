@@ -29,11 +29,12 @@ var _ = Describe("a cluster of three members", func() {
 
 			BeforeAll(func(ctx context.Context) {
 				namespace = env.createNamespace(ctx)
-				c = createCluster(ctx, namespace, "store", engine, replicas, withFaultTestSettings, func(object *v1alpha1.MetaStoreCluster) {
-					if engine == v1alpha1.EngineMemory {
-						object.Spec.DeletionPolicy = v1alpha1.DeletionDelete
-					}
-				})
+				c = createCluster(ctx, namespace, "store", engine, replicas, withFaultTestSettings,
+					func(object *v1alpha1.MetaStoreCluster) {
+						if engine == v1alpha1.EngineMemory {
+							object.Spec.DeletionPolicy = v1alpha1.DeletionDelete
+						}
+					})
 			})
 			JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 

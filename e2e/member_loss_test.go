@@ -111,7 +111,8 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 			g.Expect(stalled.Message).To(ContainSubstring("member 1 is the most up-to-date"))
 		}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 		w.shutdown() // no writes while a new cluster is forced
-		_, err := env.runKubectl(ctx, "", "-n", namespace, "annotate", "metastorecluster/"+c.key.Name, v1alpha1.AnnotationRecoverQuorum+"="+c.key.Name)
+		_, err := env.runKubectl(ctx, "", "-n", namespace, "annotate", "metastorecluster/"+c.key.Name,
+			v1alpha1.AnnotationRecoverQuorum+"="+c.key.Name)
 		Expect(err).NotTo(HaveOccurred())
 		c.awaitReplaced(ctx, before, 0, 2)
 		object := c.awaitReady(ctx)

@@ -200,7 +200,8 @@ func (p *controlPlane) expectProgress(ctx context.Context) {
 	GinkgoHelper()
 	for i := range p.servers {
 		goal := len(p.ackedBy(i)) + 10
-		Eventually(p.ackedBy).WithArguments(i).WithContext(ctx).WithTimeout(progressTimeout).Should(WithTransform(func(s []string) int { return len(s) }, BeNumerically(">", goal)))
+		Eventually(p.ackedBy).WithArguments(i).WithContext(ctx).WithTimeout(progressTimeout).
+			Should(WithTransform(func(s []string) int { return len(s) }, BeNumerically(">", goal)))
 		Eventually(func() bool {
 			_, seen, _ := p.informer.GetStore().GetByKey(metav1.NamespaceDefault + "/" + p.ackedBy(i)[goal])
 			return seen

@@ -46,11 +46,14 @@ var _ = Describe("With only the plugin, an on-call engineer", Ordered, longRunni
 	BeforeAll(func(ctx context.Context) {
 		env.requireNodeAccess()
 		namespace = env.createNamespace(ctx)
-		c = createCluster(ctx, namespace, "fragile", v1alpha1.EngineRocksDB, replicas, withFaultTestSettings, func(object *v1alpha1.MetaStoreCluster) {
-			object.Spec.Repair.Mode = v1alpha1.RepairManual
-			// Volumes are bound to their nodes here, and a restore needs the backups on the first member's node.
-			object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelHostname: env.schedulableNode(ctx)}}}
-		})
+		c = createCluster(ctx, namespace, "fragile", v1alpha1.EngineRocksDB, replicas, withFaultTestSettings,
+			func(object *v1alpha1.MetaStoreCluster) {
+				object.Spec.Repair.Mode = v1alpha1.RepairManual
+				// Volumes are bound to their nodes here, and a restore needs the backups on the first member's node.
+				object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{
+					Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelHostname: env.schedulableNode(ctx)}},
+				}
+			})
 		t = openTerminal(ctx, namespace)
 		c.awaitReady(ctx)
 		putKeys(ctx, c.serviceClient(ctx), "some/") // so that the WAL has records to corrupt

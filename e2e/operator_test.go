@@ -81,7 +81,8 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 		Expect(env.client.Get(ctx, env.operator, &deployment)).To(Succeed())
 		args := deployment.Spec.Template.Spec.Containers[0].Args
 		upgraded := deployment.DeepCopy()
-		upgraded.Spec.Template.Spec.Containers[0].Args = append(append([]string{}, args...), "--server-image=metastore.invalid/metastore:99.0.0")
+		upgraded.Spec.Template.Spec.Containers[0].Args = append(append([]string{}, args...),
+			"--server-image=metastore.invalid/metastore:99.0.0")
 		Expect(env.client.Patch(ctx, upgraded, client.MergeFrom(&deployment))).To(Succeed())
 		DeferCleanup(func(ctx context.Context) {
 			base := upgraded.DeepCopy()
@@ -110,7 +111,8 @@ func (e *environment) leaderPod(ctx context.Context) string {
 	var name string
 	Eventually(func(g Gomega, ctx context.Context) {
 		var lease coordinationv1.Lease
-		g.Expect(e.client.Get(ctx, client.ObjectKey{Namespace: e.operator.Namespace, Name: "metastore-operator.metastore.io"}, &lease)).To(Succeed())
+		g.Expect(e.client.Get(ctx, client.ObjectKey{Namespace: e.operator.Namespace, Name: "metastore-operator.metastore.io"}, &lease)).
+			To(Succeed())
 		name, _, _ = strings.Cut(ptr.Deref(lease.Spec.HolderIdentity, ""), "_")
 		g.Expect(name).NotTo(BeEmpty())
 	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())

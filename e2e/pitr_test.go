@@ -36,7 +36,8 @@ var _ = Describe("Point-in-time recovery", longRunning, func() {
 		c := createCluster(ctx, namespace, "past", v1alpha1.EngineRocksDB, 3, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{}
 			c.Spec.TLS = &v1alpha1.TLSSpec{Client: &v1alpha1.ClientTLS{
-				Mode: v1alpha1.TLSRequired, Source: &v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}}, ClientCertificates: v1alpha1.ClientCertificatesRequired,
+				Mode: v1alpha1.TLSRequired, Source: &v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}},
+				ClientCertificates: v1alpha1.ClientCertificatesRequired,
 			}}
 		})
 		c.awaitReady(ctx)
@@ -45,7 +46,8 @@ var _ = Describe("Point-in-time recovery", longRunning, func() {
 			Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 				Schedule: "@yearly", Changes: &v1alpha1.ChangesSpec{EverySeconds: ptr.To(int32(2))},
 				Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
-					ClusterRef: v1alpha1.ClusterRef{Name: c.key.Name}, BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("moments")},
+					ClusterRef:     v1alpha1.ClusterRef{Name: c.key.Name},
+					BackupSettings: v1alpha1.BackupSettings{Destination: backupPVCDestination("moments")},
 				}},
 			},
 		})).To(Succeed())
@@ -87,12 +89,14 @@ var _ = Describe("Point-in-time recovery", longRunning, func() {
 		for name, asked := range times {
 			restoredPoint := c.awaitRestore(ctx, name, v1alpha1.ConditionComplete).Status.RestoredUntil
 			Expect(restoredPoint).NotTo(BeNil())
-			Expect(asked.Sub(restoredPoint.Time.Time)).To(And(BeNumerically(">=", 0), BeNumerically("<=", 30*time.Second)), "%s was restored to %s", name, restoredPoint.Time)
+			Expect(asked.Sub(restoredPoint.Time.Time)).
+				To(And(BeNumerically(">=", 0), BeNumerically("<=", 30*time.Second)), "%s was restored to %s", name, restoredPoint.Time)
 			keys, _ := readKeys(ctx, c.keyspaceClient(ctx, name), timelinePrefix)
 			d.expectRevision(keys, restoredPoint.Revision)
 			d.expectTime(keys, restoredPoint.Time.Time)
 		}
-		Expect(c.awaitRestore(ctx, "earlier", v1alpha1.ConditionComplete).Status.RestoredUntil).To(HaveValue(HaveField("Revision", revision)))
+		Expect(c.awaitRestore(ctx, "earlier", v1alpha1.ConditionComplete).Status.RestoredUntil).
+			To(HaveValue(HaveField("Revision", revision)))
 		earlier.awaitReady(ctx)
 		keys, _ := readKeys(ctx, earlier.serviceClient(ctx), timelinePrefix)
 		d.expectRevision(keys, revision)
@@ -121,14 +125,16 @@ func (c *cluster) killArchiver(ctx context.Context) {
 	GinkgoHelper()
 	ready := func(g Gomega, ctx context.Context) corev1.Pod {
 		var pods corev1.PodList
-		g.Expect(env.client.List(ctx, &pods, client.InNamespace(c.key.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: "always"})).To(Succeed())
+		g.Expect(env.client.List(ctx, &pods, client.InNamespace(c.key.Namespace),
+			client.MatchingLabels{v1alpha1.LabelSchedule: "always"})).To(Succeed())
 		g.Expect(pods.Items).To(ConsistOf(Satisfy(podReady)))
 		return pods.Items[0]
 	}
 	old := ready(Default, ctx)
 	env.crash(ctx, old)
 	Eventually(func(g Gomega, ctx context.Context) {
-		g.Expect(ready(g, ctx).Status.ContainerStatuses[0].ContainerID).NotTo(Equal(old.Status.ContainerStatuses[0].ContainerID), "the archiver was not killed")
+		g.Expect(ready(g, ctx).Status.ContainerStatuses[0].ContainerID).
+			NotTo(Equal(old.Status.ContainerStatuses[0].ContainerID), "the archiver was not killed")
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 }
 
@@ -238,7 +244,8 @@ func (d *timeline) acknowledged() (out []timelineEntry) {
 func (d *timeline) expectRevision(keys map[string]string, revision int64) {
 	GinkgoHelper()
 	for _, e := range d.acknowledged() {
-		Expect(keys[e.key] == e.key).To(Equal(e.revision <= revision), "%s has revision %d, and %d was restored", e.key, e.revision, revision)
+		Expect(keys[e.key] == e.key).
+			To(Equal(e.revision <= revision), "%s has revision %d, and %d was restored", e.key, e.revision, revision)
 	}
 	Expect(keys).To(HaveLen(int(revision - 1)))
 }

@@ -32,7 +32,8 @@ var _ = Describe("The plugin", func() {
 	It("shows the cluster from docs/quickstart.md, created by the operator of the release manifest", func(ctx context.Context) {
 		c := t.followTutorial(ctx)
 		t.awaitStatus(ctx, `Leader +store-\d`, `Data .* of 2.0 GiB`, `Alarms +none`, `(?m)^store-\d +Leader +0 `)
-		Expect(t.run(ctx, "kubectl metastore members")).To(MatchRegexp(`store-2 .* %s .* %s +\d+ +ready`, c.memberIDs(ctx)["store-2"], c.pod(ctx, 2).Spec.NodeName))
+		Expect(t.run(ctx, "kubectl metastore members")).
+			To(MatchRegexp(`store-2 .* %s .* %s +\d+ +ready`, c.memberIDs(ctx)["store-2"], c.pod(ctx, 2).Spec.NodeName))
 		Expect(t.run(ctx, "kubectl metastore logs --tail=2")).To(MatchRegexp(`^(store-\d \{.*\}\n){6}$`))
 		t.run(ctx, "kubectl metastore logs --operator --tail=-1 | grep --count "+namespace)
 		out, err := t.try(ctx, "kubectl metastore ctl -- lease revoke 1")
@@ -46,17 +47,21 @@ var _ = Describe("The plugin", func() {
 		Eventually(followed).WithContext(ctx).WithTimeout(progressTimeout).Should(HavePrefix("store-1 "))
 		c.replacePod(ctx, 1)
 		first := t.run(ctx, "kubectl logs store-1 | sed -n 1p")
-		Eventually(followed).WithContext(ctx).WithTimeout(progressTimeout).Should(MatchRegexp(`(?s)received signal; shutting down.*store-1 %s`, regexp.QuoteMeta(first)))
+		Eventually(followed).WithContext(ctx).WithTimeout(progressTimeout).
+			Should(MatchRegexp(`(?s)received signal; shutting down.*store-1 %s`, regexp.QuoteMeta(first)))
 	}, NodeTimeout(2*readyTimeout))
 
 	It("manages a cluster with TLS, authentication and keyspaces, and leaks no secrets", func(ctx context.Context) {
 		const password, token, key, value = "swordfish\n", "token-of-an-agent", "confidential-key", "confidential-value"
 		c := &cluster{env: env, key: client.ObjectKey{Namespace: namespace}}
 		c.writePassword(ctx, password)
-		c = createCluster(ctx, namespace, "guarded", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS, func(object *v1alpha1.MetaStoreCluster) {
-			object.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
-			object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Metadata: &v1alpha1.PodMetadata{Annotations: map[string]string{"example.org/agent": token}}}
-		})
+		c = createCluster(ctx, namespace, "guarded", v1alpha1.EngineRocksDB, 1, withKeyspacesAndTLS,
+			func(object *v1alpha1.MetaStoreCluster) {
+				object.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
+				object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{
+					Metadata: &v1alpha1.PodMetadata{Annotations: map[string]string{"example.org/agent": token}},
+				}
+			})
 		blue := c.openKeyspace(ctx, c.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{Quota: new(resource.MustParse("4Mi"))}))
 		c.awaitAuthReady(ctx)
 		t.awaitStatus(ctx, `Certificates .*client expires in \d+d`, `Keyspaces +1 of 1 are Ready`)
@@ -72,7 +77,8 @@ var _ = Describe("The plugin", func() {
 		_, err = blue.Put(ctx, key, value)
 		Expect(err).NotTo(HaveOccurred())
 		Expect(t.run(ctx, "kubectl metastore keyspaces")).To(MatchRegexp(`%s/blue +\S+ +1 +1 +2 .* of 4.0 MiB .*Ready`, namespace))
-		backup := regexp.MustCompile(`Backup (\S+) is complete`).FindStringSubmatch(t.run(ctx, "kubectl metastore backup --keyspace=blue --claim=backups --claim-size=1Gi"))
+		backup := regexp.MustCompile(`Backup (\S+) is complete`).
+			FindStringSubmatch(t.run(ctx, "kubectl metastore backup --keyspace=blue --claim=backups --claim-size=1Gi"))
 		Expect(backup).To(HaveLen(2))
 		fillQuota(ctx, blue, 4<<20)
 		t.followAdvice(ctx, "grow", "keyspace "+namespace+"/blue")

@@ -80,8 +80,10 @@ spec: {policyName: %[1]s, validationActions: [Deny]}
 	DeferCleanup(allow)
 	Eventually(func(ctx context.Context) error {
 		return e.client.Create(ctx, &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "probe", Labels: map[string]string{"app.kubernetes.io/component": "member"}},
-			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "probe", Image: e.serverImage}}},
+			ObjectMeta: metav1.ObjectMeta{
+				Namespace: namespace, Name: "probe", Labels: map[string]string{"app.kubernetes.io/component": "member"},
+			},
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "probe", Image: e.serverImage}}},
 		}, client.DryRunAll)
 	}).WithContext(ctx).WithTimeout(progressTimeout).Should(MatchError(ContainSubstring(refusal)))
 	return allow
@@ -102,7 +104,8 @@ func (c *cluster) expectForceNewCluster(ctx context.Context) {
 	Eventually(func(g Gomega, ctx context.Context) {
 		object, err := c.get(ctx)
 		g.Expect(err).NotTo(HaveOccurred())
-		g.Expect(meta.IsStatusConditionFalse(object.Status.Conditions, v1alpha1.ConditionAvailable)).To(BeTrue(), "%+v", object.Status.Conditions)
+		g.Expect(meta.IsStatusConditionFalse(object.Status.Conditions, v1alpha1.ConditionAvailable)).
+			To(BeTrue(), "%+v", object.Status.Conditions)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 	c.createRestore(ctx, "anew", v1alpha1.MetaStoreRestoreSpec{
 		Mode: v1alpha1.RestoreForceNewCluster, ClusterName: c.key.Name, ConfirmClusterName: c.key.Name,
@@ -136,5 +139,6 @@ func (c *cluster) expectPreUpdateBackup(ctx context.Context, destination v1alpha
 	Expect(b.Spec.ClusterRef.Name).To(Equal(c.key.Name))
 	Expect(meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)).To(BeTrue(), "%+v", b.Status.Conditions)
 	Expect(pod.Spec.Containers[0].Image).To(Equal(image))
-	Expect(pod.CreationTimestamp.Time).NotTo(BeTemporally("<", b.Status.CompletedAt.Time), "the pod had the image before the backup was complete")
+	Expect(pod.CreationTimestamp.Time).
+		NotTo(BeTemporally("<", b.Status.CompletedAt.Time), "the pod had the image before the backup was complete")
 }

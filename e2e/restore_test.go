@@ -37,7 +37,9 @@ var _ = Describe("Restores", Ordered, longRunning, func() {
 		backedUp        map[string]string
 	)
 	pinned := func(object *v1alpha1.MetaStoreCluster) {
-		object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelHostname: node}}}
+		object.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{
+			Spec: &v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelHostname: node}},
+		}
 	}
 	bootstrapFrom := func(restore string) func(*v1alpha1.MetaStoreCluster) {
 		return func(object *v1alpha1.MetaStoreCluster) {
@@ -71,7 +73,8 @@ var _ = Describe("Restores", Ordered, longRunning, func() {
 
 	It("bootstrap a new cluster with the keys of a backup and a bumped revision", func(ctx context.Context) {
 		fresh = createCluster(ctx, namespace, "fresh", v1alpha1.EngineMemory, 1, pinned, bootstrapFrom("into-fresh"))
-		old.createRestore(ctx, "into-fresh", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "fresh", Source: backup})
+		old.createRestore(ctx, "into-fresh",
+			v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "fresh", Source: backup})
 		fresh.awaitReady(ctx)
 		r := old.awaitRestore(ctx, "into-fresh", v1alpha1.ConditionComplete)
 		got, revision := readKeys(ctx, fresh.serviceClient(ctx), "")
@@ -124,7 +127,8 @@ var _ = Describe("Restores", Ordered, longRunning, func() {
 		text, err := os.Open(file)
 		Expect(err).NotTo(HaveOccurred())
 		defer text.Close()
-		put := exec.CommandContext(ctx, env.nodeScript, "exec", node, "sh", "-euc", "cat > "+env.volumePath(ctx, namespace, backupPVC)+"/etcd.db")
+		put := exec.CommandContext(ctx, env.nodeScript, "exec", node, "sh", "-euc",
+			"cat > "+env.volumePath(ctx, namespace, backupPVC)+"/etcd.db")
 		put.Stdin = text
 		out, err := put.CombinedOutput()
 		Expect(err).NotTo(HaveOccurred(), "%s", out)
@@ -141,7 +145,8 @@ var _ = Describe("Restores", Ordered, longRunning, func() {
 
 	It("reject a tampered artifact and leave the cluster unchanged", func(ctx context.Context) {
 		env.requireNodeAccess()
-		artifact := env.volumePath(ctx, namespace, backupPVC) + "/" + old.awaitBackupComplete(ctx, "first").Status.Artifact + "/snapshot.db.zst"
+		artifact := env.volumePath(ctx, namespace, backupPVC) + "/" + old.awaitBackupComplete(ctx, "first").
+			Status.Artifact + "/snapshot.db.zst"
 		env.runOnNode(ctx, node, "printf x | dd of="+artifact+" bs=1 seek=100 conv=notrunc status=none")
 		pods := old.podUIDs(ctx)
 		old.createRestore(ctx, "tampered", v1alpha1.MetaStoreRestoreSpec{
@@ -237,7 +242,8 @@ func snapshotOfEtcd(ctx context.Context) (file string, keys map[string]string) {
 	GinkgoHelper()
 	dir, etcdctl := GinkgoT().TempDir(), mustGetenv("ETCDCTL")
 	client, peer := "http://"+freeport.On("127.0.0.1"), "http://"+freeport.On("127.0.0.1")
-	server := exec.Command(filepath.Join(filepath.Dir(etcdctl), "etcd"), "--data-dir", filepath.Join(dir, "data"), "--name", "default", "--log-level", "error",
+	server := exec.Command(filepath.Join(filepath.Dir(etcdctl), "etcd"), "--data-dir", filepath.Join(dir, "data"),
+		"--name", "default", "--log-level", "error",
 		"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer,
 		"--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)
 	server.Stdout, server.Stderr = GinkgoWriter, GinkgoWriter
@@ -247,7 +253,10 @@ func snapshotOfEtcd(ctx context.Context) (file string, keys map[string]string) {
 		_ = server.Wait() // reports only that the process was killed
 	}()
 	etcd := newClient(client[len("http://"):], nil)
-	Eventually(func(ctx context.Context) error { _, err := etcd.Get(ctx, "x"); return err }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
+	Eventually(func(ctx context.Context) error {
+		_, err := etcd.Get(ctx, "x")
+		return err
+	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 	keys = putKeys(ctx, etcd, "etcd/")
 	file = filepath.Join(dir, "snapshot.db")
 	out, err := exec.CommandContext(ctx, etcdctl, "--endpoints", client, "snapshot", "save", file).CombinedOutput()

@@ -27,8 +27,9 @@ var _ = Describe("A standby", func() {
 		following := func(source *cluster) func(*v1alpha1.MetaStoreCluster) {
 			return func(c *v1alpha1.MetaStoreCluster) {
 				c.Spec.ReplicaOf = &v1alpha1.ReplicaSpec{
-					Endpoints:    []string{fmt.Sprintf("https://%s:%d", source.serviceHost(), clientPort)},
-					TLSSecretRef: &v1alpha1.SecretRef{Name: source.key.Name + "-client-tls"}, CredentialsSecretRef: &v1alpha1.SecretRef{Name: "root"},
+					Endpoints:            []string{fmt.Sprintf("https://%s:%d", source.serviceHost(), clientPort)},
+					TLSSecretRef:         &v1alpha1.SecretRef{Name: source.key.Name + "-client-tls"},
+					CredentialsSecretRef: &v1alpha1.SecretRef{Name: "root"},
 				}
 			}
 		}
@@ -49,7 +50,8 @@ var _ = Describe("A standby", func() {
 		west.awaitReady(ctx)
 		west.awaitAuthReady(ctx)
 		t := openTerminal(ctx, namespace)
-		Eventually(t.try).WithContext(ctx).WithArguments("kubectl metastore status west").WithTimeout(progressTimeout).Should(MatchRegexp(`Replication +Following, lag under 5s`))
+		Eventually(t.try).WithContext(ctx).WithArguments("kubectl metastore status west").WithTimeout(progressTimeout).
+			Should(MatchRegexp(`Replication +Following, lag under 5s`))
 		writer := startWriter(connect(west), "west/")
 		writer.expectProgress(ctx, 10)
 
@@ -58,7 +60,8 @@ var _ = Describe("A standby", func() {
 			ReplicaOf: &v1alpha1.ReplicaSpec{Endpoints: []string{"http://unused.invalid:2379"}, Promote: v1alpha1.PromotionForce},
 		})
 		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReady, v1alpha1.ReasonKeyspaceAwaitingSource)
-		name := regexp.MustCompile(namespace + `-green-\w+`).FindString(meta.FindStatusCondition(green.Status.Conditions, v1alpha1.ConditionReady).Message)
+		name := regexp.MustCompile(namespace + `-green-\w+`).
+			FindString(meta.FindStatusCondition(green.Status.Conditions, v1alpha1.ConditionReady).Message)
 		t.run(ctx, "kubectl exec east-0 -- metastore keyspace create --user=root:top "+name)
 		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaFollowing)
 		awaitKeyspaceReason(ctx, green, v1alpha1.ConditionReady, v1alpha1.ReasonKeyspaceServing)
@@ -67,7 +70,8 @@ var _ = Describe("A standby", func() {
 		west.edit(ctx, func(c *v1alpha1.MetaStoreCluster) { c.Spec.ReplicaOf.Promote = v1alpha1.PromotionGraceful })
 		west.awaitReason(ctx, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaPromoted)
 		east.awaitReason(ctx, v1alpha1.ConditionStalled, v1alpha1.ReasonReplicaFenced)
-		Expect(t.run(ctx, "kubectl exec west-0 -- metastore replica status --user=root:top "+blue.Status.Keyspace)).To(ContainSubstring("the source is fenced"))
+		Expect(t.run(ctx, "kubectl exec west-0 -- metastore replica status --user=root:top "+blue.Status.Keyspace)).
+			To(ContainSubstring("the source is fenced"))
 
 		By("applying the standby's old manifest, and making the former primary follow it")
 		west.edit(ctx, following(east))
@@ -91,7 +95,9 @@ var _ = Describe("A standby", func() {
 		east.edit(ctx, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.AllowReplicas = true })
 		secret, _ := east.clientSecret(ctx, blue.Status.SecretName)
 		moved := east.createKeyspace(ctx, "moved", v1alpha1.MetaStoreKeyspaceSpec{
-			ReplicaOf: &v1alpha1.ReplicaSpec{Endpoints: []string{string(secret.Data["endpoint"])}, TLSSecretRef: &v1alpha1.SecretRef{Name: secret.Name}},
+			ReplicaOf: &v1alpha1.ReplicaSpec{
+				Endpoints: []string{string(secret.Data["endpoint"])}, TLSSecretRef: &v1alpha1.SecretRef{Name: secret.Name},
+			},
 		})
 		awaitKeyspaceReason(ctx, moved, v1alpha1.ConditionReplicating, v1alpha1.ReasonReplicaFollowing)
 		t.run(ctx, `kubectl patch metastorekeyspace moved --type=merge -p '{"spec": {"replicaOf": {"promote": "Graceful"}}}'`)

@@ -69,12 +69,16 @@ var _ = Describe("Control planes on keyspaces", longRunning, func() {
 		}).
 			WithContext(ctx).WithTimeout(progressTimeout).Should(MatchError(ContainSubstring("database space exceeded")))
 		tenants[1].setQuota(ctx, "256Mi")
-		Eventually(func(ctx context.Context) error { return tenants[1].write(ctx, "x", "y") }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
+		Eventually(func(ctx context.Context) error {
+			return tenants[1].write(ctx, "x", "y")
+		}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 
 		By("deleting one tenant")
 		Expect(env.client.Delete(ctx, tenants[2].keyspace(ctx))).To(Succeed())
 		env.awaitDeleted(ctx, tenants[2].keyspace(ctx))
-		Eventually(func(ctx context.Context) error { return tenants[2].write(ctx, "x", "y") }).WithContext(ctx).WithTimeout(progressTimeout).ShouldNot(Succeed())
+		Eventually(func(ctx context.Context) error {
+			return tenants[2].write(ctx, "x", "y")
+		}).WithContext(ctx).WithTimeout(progressTimeout).ShouldNot(Succeed())
 
 		By("restoring one tenant while its API server runs")
 		expectLiveRestore(ctx, host, tenants[3])
@@ -116,7 +120,9 @@ func startAPIServer(ctx context.Context, namespace, name string, replacements ..
 	Expect(err).NotTo(HaveOccurred())
 	Expect(env.client.Create(ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name + "-service-account"},
-		Data:       map[string][]byte{"sa.key": pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})},
+		Data: map[string][]byte{
+			"sa.key": pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}),
+		},
 	})).To(Succeed())
 	sample, err := os.ReadFile(filepath.Join("..", "config", "samples", "keyspace_apiserver.yaml"))
 	Expect(err).NotTo(HaveOccurred())
@@ -139,7 +145,8 @@ func (t *tenant) keyspace(ctx context.Context) *v1alpha1.MetaStoreKeyspace {
 
 func (t *tenant) setQuota(ctx context.Context, size string) {
 	GinkgoHelper()
-	_, err := env.runKubectl(ctx, "", "-n", t.namespace, "patch", "metastorekeyspace", t.name, "--type=merge", "-p", `{"spec":{"quota":"`+size+`"}}`)
+	_, err := env.runKubectl(ctx, "", "-n", t.namespace, "patch", "metastorekeyspace", t.name, "--type=merge", "-p",
+		`{"spec":{"quota":"`+size+`"}}`)
 	Expect(err).NotTo(HaveOccurred())
 }
 
@@ -148,7 +155,8 @@ func (t *tenant) awaitServing(ctx context.Context) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
 		k := t.keyspace(ctx)
-		g.Expect(meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue(), "%s: %+v", t.name, k.Status.Conditions)
+		g.Expect(meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)).
+			To(BeTrue(), "%s: %+v", t.name, k.Status.Conditions)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 	t.awaitAPIServer(ctx)
 }

@@ -123,12 +123,15 @@ func (c *cluster) setTLS(ctx context.Context, mode v1alpha1.TLSMode) {
 	source := &v1alpha1.TLSSource{SecretRef: userSecret}
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.TLS = &v1alpha1.TLSSpec{
-			Client: &v1alpha1.ClientTLS{Mode: mode, Source: source, ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: userSecret},
-			Peer:   &v1alpha1.PeerTLS{Mode: mode, Source: source},
+			Client: &v1alpha1.ClientTLS{
+				Mode: mode, Source: source, ClientCertificates: v1alpha1.ClientCertificatesRequired, OperatorSecretRef: userSecret,
+			},
+			Peer: &v1alpha1.PeerTLS{Mode: mode, Source: source},
 		}
 	})
 	object := c.awaitReady(ctx)
-	Expect(meta.IsStatusConditionTrue(object.Status.Conditions, v1alpha1.ConditionTLSReady)).To(BeTrue(), "conditions %+v", object.Status.Conditions)
+	Expect(meta.IsStatusConditionTrue(object.Status.Conditions, v1alpha1.ConditionTLSReady)).
+		To(BeTrue(), "conditions %+v", object.Status.Conditions)
 	Expect(object.Status.TLS.Modes).To(Equal(v1alpha1.TLSModes{Client: mode, Peer: mode}))
 }
 

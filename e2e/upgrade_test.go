@@ -31,7 +31,9 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 		Expect(err).NotTo(HaveOccurred())
 		namespace := env.createNamespace(ctx)
 		current = newHelmRelease(ctx, "store", namespace)
-		released = helmRelease{name: current.name, namespace: namespace, chart: mustGetenv("RELEASED_CHART"), image: mustGetenv("RELEASED_OPERATOR_IMAGE")}
+		released = helmRelease{
+			name: current.name, namespace: namespace, chart: mustGetenv("RELEASED_CHART"), image: mustGetenv("RELEASED_OPERATOR_IMAGE"),
+		}
 		DeferCleanup(current.remove)
 		released.apply(ctx)
 		c = createCluster(ctx, namespace, "old", v1alpha1.EngineRocksDB, replicas, func(object *v1alpha1.MetaStoreCluster) {

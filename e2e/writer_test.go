@@ -103,7 +103,8 @@ func (w *writer) verifyWrites(ctx context.Context, reader *clientv3.Client) {
 			lost = append(lost, key)
 		}
 	}
-	GinkgoWriter.Printf("writer: %d puts acknowledged, %d failed, longest gap %s\n", len(w.acked), w.failed, w.maxGap.Round(time.Millisecond))
+	GinkgoWriter.Printf("writer: %d puts acknowledged, %d failed, longest gap %s\n", len(w.acked), w.failed,
+		w.maxGap.Round(time.Millisecond))
 	Expect(w.acked).NotTo(BeEmpty())
 	Expect(lost).To(BeEmpty(), "acknowledged writes were lost")
 }

@@ -73,7 +73,8 @@ const messages = "server/rpc/metastorepb"
 // output of make are ignored.
 var (
 	topLevel = []string{
-		".ci", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "Dockerfile", "LICENSE", "Makefile", "PROJECT", "README.md", "SECURITY.md",
+		".ci", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "Dockerfile", "LICENSE", "Makefile", "PROJECT",
+		"README.md", "SECURITY.md",
 		"api", "charts", "config", "docs", "e2e", "go.mod", "go.sum", "hack", "operator", "server",
 	}
 	makeOutput = []string{"bin", "dist"}

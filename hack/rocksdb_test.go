@@ -43,7 +43,8 @@ func runScript(path string, env []string, args ...string) (stdout, stderr string
 // fakeCompiler returns a compiler script that reports the given RocksDB header version, and exits with
 // linkExit when linking.
 func fakeCompiler(version, linkExit string) string {
-	return `case "$*" in *" -E "*) while read -r _; do :; done; echo ` + version + ` ;; *) echo "cannot find -lrocksdb"; exit ` + linkExit + ` ;; esac`
+	return `case "$*" in *" -E "*) while read -r _; do :; done; echo ` + version +
+		` ;; *) echo "cannot find -lrocksdb"; exit ` + linkExit + ` ;; esac`
 }
 
 func TestUnusableRocksDB(t *testing.T) {
@@ -90,7 +91,8 @@ func TestRocksDBPrefixLayouts(t *testing.T) {
 		prefix := t.TempDir()
 		writePrefix(t, prefix, library)
 		relative := strings.Repeat("../", 32) + prefix
-		stdout, stderr, _ := runScript(path, []string{"PWD=" + here, "ROCKSDB_PREFIX=" + relative, "ROCKSDB_LDFLAGS=-luring"}, "build/rocksdb.sh", "env")
+		stdout, stderr, _ := runScript(path,
+			[]string{"PWD=" + here, "ROCKSDB_PREFIX=" + relative, "ROCKSDB_LDFLAGS=-luring"}, "build/rocksdb.sh", "env")
 		if !strings.Contains(stdout+stderr, want) {
 			t.Errorf("%s: want %q in\n%s%s", library, want, stdout, stderr)
 		}
@@ -104,11 +106,13 @@ func TestRocksDBIsFoundWithoutApt(t *testing.T) {
 	for name, c := range map[string]struct{ tool, script, env string }{
 		"ROCKSDB_PREFIX": {"brew", "echo /elsewhere", "ROCKSDB_PREFIX=" + prefix},
 		"Homebrew":       {"brew", `echo "$HOMEBREW"`, "HOMEBREW=" + homebrew},
-		"pkg-config": {"pkg-config", `case $1 in *=includedir) echo "\"$P\"/include" ;; *=libdir) echo "\"$P\"/lib" ;; *-only-*) echo -X ;; esac`,
+		"pkg-config": {"pkg-config",
+			`case $1 in *=includedir) echo "\"$P\"/include" ;; *=libdir) echo "\"$P\"/lib" ;; *-only-*) echo -X ;; esac`,
 			"P=" + prefix},
 	} {
 		path := systemWithoutApt(t, map[string]string{"c++": fakeCompiler("10 2 1", "0"), c.tool: c.script})
-		if stdout, stderr, err := runScript(path, []string{c.env}, "build/find-rocksdb.sh", "--or-none"); stdout != "10.2.1\n" || stderr != "" || err != nil {
+		if stdout, stderr, err := runScript(path, []string{c.env}, "build/find-rocksdb.sh", "--or-none"); stdout != "10.2.1\n" ||
+			stderr != "" || err != nil {
 			t.Errorf("%s: got %q, %q, %v", name, stdout, stderr, err)
 		}
 		env, stderr, err := runScript(path, []string{c.env}, "build/rocksdb.sh", "env")

@@ -59,7 +59,8 @@ func (l *localCluster) start(member string) *localMember {
 	}
 	l.t.Cleanup(func() { _ = syscall.Kill(-m.cmd.Process.Pid, syscall.SIGKILL) }) // the process has already exited, unless the test failed
 	go func() { m.exited <- m.cmd.Wait() }()
-	for deadline := time.Now().Add(60 * time.Second); !strings.Contains(m.output(), "In another terminal:"); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(60 * time.Second); !strings.Contains(m.output(),
+		"In another terminal:"); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			l.t.Fatalf("member %s says no more than\n%s", member, m.output())
 		}
@@ -123,7 +124,8 @@ func TestRun(t *testing.T) {
 	}
 	server := filepath.Join(t.TempDir(), "metastore")
 	// Unlike `go build`, `go run` caches the linked binary. With -exec, it copies the binary instead of running it.
-	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../server/cmd/metastore", server).CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../server/cmd/metastore",
+		server).CombinedOutput(); err != nil {
 		t.Fatalf("build the server: %v\n%s", err, out)
 	}
 	l := &localCluster{t: t, data: filepath.Join(t.TempDir(), "a folder"), environment: []string{

@@ -21,7 +21,9 @@ func oldNames(t *testing.T, c client.Client) {
 	await(t, "the rule is gone", func() error { return c.Create(ctx, forbidden) }, true)
 	whole := read(t, "../../config/crd/bases/metastore.io_metastoreclusters.yaml")[0]
 	changeNameRule(t, c, func([]any) []any { return schemaOf(t, whole)["x-kubernetes-validations"].([]any) })
-	await(t, "the rule is back", func() error { return c.Create(ctx, manifest(t, "metadata.name: new-keyspaces"), client.DryRunAll) }, false)
+	await(t, "the rule is back", func() error {
+		return c.Create(ctx, manifest(t, "metadata.name: new-keyspaces"), client.DryRunAll)
+	}, false)
 
 	overlay(t, forbidden, lines("replicas: 5"))
 	if err := c.Update(ctx, forbidden); err != nil {

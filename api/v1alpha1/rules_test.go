@@ -62,7 +62,8 @@ var minimalSpecs = map[string]string{
 func manifestOf(t *testing.T, kind string, lines ...string) *unstructured.Unstructured {
 	t.Helper()
 	o := &unstructured.Unstructured{}
-	base := fmt.Sprintf("{apiVersion: metastore.io/v1alpha1, kind: %s, metadata: {name: store, namespace: default}, spec: %s}", kind, minimalSpecs[kind])
+	base := fmt.Sprintf("{apiVersion: metastore.io/v1alpha1, kind: %s, metadata: {name: store, namespace: default}, spec: %s}",
+		kind, minimalSpecs[kind])
 	if err := yaml.Unmarshal([]byte(base), &o.Object); err != nil {
 		t.Fatal(err)
 	}
@@ -273,7 +274,9 @@ func (j *ruleChecker) versions(t *testing.T, c client.Client) {
 // defaults checks that defaulting adds nothing to the spec but the engine, so that GitOps tools see no drift.
 func defaults(t *testing.T, c client.Client) {
 	ctx := context.Background()
-	lines := []string{"server: {}", "rocksdb: {}", "podTemplate: {spec: {securityContext: {}}, metadata: {}}", "resources: {}", "networkPolicy: {}"}
+	lines := []string{
+		"server: {}", "rocksdb: {}", "podTemplate: {spec: {securityContext: {}}, metadata: {}}", "resources: {}", "networkPolicy: {}",
+	}
 	o := manifest(t, lines...)
 	o.SetName("plain")
 	if err := c.Create(ctx, o); err != nil {

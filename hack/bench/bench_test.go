@@ -24,7 +24,8 @@ func testRuns(perSecond ...float64) (list []report) {
 func TestMediansAndRatios(t *testing.T) {
 	r := results{Settings: settings{Rounds: 3, Engines: []string{"memory", "rocksdb"}}, Comparisons: []comparison{{
 		Workload: "put-64", Disk: diskTmpfs, Members: 1, Servers: []serverResults{
-			{Name: "etcd", Runs: testRuns(300, 100, 200)}, {Name: "metastore memory", Runs: testRuns(900, 700, 500, 100)}, {Name: "metastore rocksdb"},
+			{Name: "etcd", Runs: testRuns(300, 100, 200)},
+			{Name: "metastore memory", Runs: testRuns(900, 700, 500, 100)}, {Name: "metastore rocksdb"},
 		},
 	}}}
 	var out bytes.Buffer
@@ -43,7 +44,8 @@ func TestMediansAndRatios(t *testing.T) {
 }
 
 func TestFlagsAndWorkloadSelection(t *testing.T) {
-	if all, short := parseWorkloads("all"), parseWorkloads("short"); len(all) != len(workloads) || len(short) == 0 || len(short) >= len(all) {
+	if all, short := parseWorkloads("all"), parseWorkloads("short"); len(all) != len(workloads) || len(short) == 0 ||
+		len(short) >= len(all) {
 		t.Errorf("all %v, short %v", all, short)
 	}
 	if got := workloadArgs("put-1"); !slices.Equal(got, []string{"bench", "put", "--in-flight=1"}) {

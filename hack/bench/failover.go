@@ -43,7 +43,8 @@ func measureFailover(ctx context.Context, c *cluster) ([]figure, error) {
 		if err != nil {
 			return nil, fmt.Errorf("signal %q: %w", signal, err)
 		}
-		figures = append(figures, figure{fmt.Sprintf("outage when the leader is %s", signal), float64(downtime.Microseconds()) / 1000, "ms"})
+		figures = append(figures,
+			figure{fmt.Sprintf("outage when the leader is %s", signal), float64(downtime.Microseconds()) / 1000, "ms"})
 		<-leader.exited
 		if err := errors.Join(leader.restart(), leader.waitHealthy(ctx)); err != nil {
 			return nil, err

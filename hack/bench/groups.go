@@ -157,7 +157,8 @@ func (c *cluster) putToAll(ctx context.Context, members []*member, dir string) (
 	reports, errs := make([]*report, groupBenchKeyspaces), make([]error, groupBenchKeyspaces)
 	for i := range groupBenchKeyspaces {
 		file := filepath.Join(dir, busyKeyspaceName(i)+".json")
-		argv := []string{c.MetaStore, "bench", "put", "--in-flight=24", fmt.Sprint("--connections=", len(members)), "--quiet", "--json=" + file,
+		argv := []string{c.MetaStore, "bench", "put", "--in-flight=24", fmt.Sprint("--connections=", len(members)),
+			"--quiet", "--json=" + file,
 			"--client=" + c.Client, fmt.Sprintf("--duration=%gs", c.Seconds), "--endpoints=" + strings.Join(endpoints, ","),
 			"--host-name=" + busyKeyspaceName(i) + "." + keyspaceDomain}
 		loaders.Go(func() {

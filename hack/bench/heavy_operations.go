@@ -98,7 +98,8 @@ func putLeased(ctx context.Context, conn *grpc.ClientConn, lease int64, keys int
 	for n := 0; n < keys && err == nil; n += 100 {
 		txn := &pb.TxnRequest{}
 		for i := range 100 {
-			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key(n + i), Lease: lease}}})
+			txn.Success = append(txn.Success,
+				&pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key(n + i), Lease: lease}}})
 		}
 		_, err = pb.NewKVClient(conn).Txn(ctx, txn)
 	}

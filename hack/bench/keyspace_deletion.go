@@ -28,7 +28,8 @@ func measureMoveAndDelete(ctx context.Context, c *cluster) ([]figure, error) {
 		return nil, err
 	}
 	keys := strconv.Itoa(deletedKeys)
-	fill := []string{c.MetaStore, "bench", "put", "--sequential", "--value-size=256", "--key-space=" + keys, "--count=" + keys, "--duration=10m",
+	fill := []string{c.MetaStore, "bench", "put", "--sequential", "--value-size=256", "--key-space=" + keys,
+		"--count=" + keys, "--duration=10m",
 		"--in-flight=256", "--connections=8", "--quiet", "--endpoints=" + c.members[0].clientAddr, "--host-name=large." + keyspaceDomain}
 	if out, err := command(ctx, c.Pin, loaderCore, fill).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("fill the keyspace: %w\n%s", err, out)

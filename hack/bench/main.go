@@ -219,7 +219,8 @@ func (s *settings) compare(ctx context.Context, c *comparison) error {
 			}
 			c.Servers[at].Runs = append(c.Servers[at].Runs, *r)
 			fmt.Fprintf(os.Stderr, "%s, %s, members %d, round %d of %d: %-18s %9.0f/s p99 %s CPU %s per operation\n",
-				c.Workload, c.Disk, c.Members, round+1, s.Rounds, servers[at].name, r.Total.PerSecond, formatMicros(r.Total.P99), formatMicros(r.Server.CPU))
+				c.Workload, c.Disk, c.Members, round+1, s.Rounds, servers[at].name, r.Total.PerSecond,
+				formatMicros(r.Total.P99), formatMicros(r.Server.CPU))
 		}
 	}
 	return errors.Join(failures...)

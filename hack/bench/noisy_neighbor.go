@@ -114,7 +114,8 @@ func measureNoisyNeighbor(ctx context.Context, c *cluster) ([]figure, error) {
 		return nil, err
 	}
 	argv := []string{c.MetaStore, "bench", "put", "--in-flight=1000", "--connections=100", "--prefix=loud/", "--quiet", "--allow-errors",
-		"--endpoints=" + c.members[0].clientAddr, "--duration=" + (floodWarmup + probeDuration).String(), "--json=" + filepath.Join(c.dir, "loud.json")}
+		"--endpoints=" + c.members[0].clientAddr, "--duration=" + (floodWarmup + probeDuration).String(),
+		"--json=" + filepath.Join(c.dir, "loud.json")}
 	if c.server.hasKeyspaces {
 		argv = append(argv, "--host-name=loud."+keyspaceDomain)
 	}
@@ -180,7 +181,8 @@ func (c *cluster) etcdSnapshot(ctx context.Context, path string) (size int64, er
 	if err != nil {
 		return 0, err
 	}
-	fill := []string{c.MetaStore, "bench", "put", "--sequential", "--value-size=1000", "--key-space=900000", "--count=900000", "--duration=10m",
+	fill := []string{c.MetaStore, "bench", "put", "--sequential", "--value-size=1000", "--key-space=900000",
+		"--count=900000", "--duration=10m",
 		"--in-flight=256", "--connections=8", "--quiet", "--endpoints=" + members[0].clientAddr}
 	if out, err := command(ctx, c.Pin, loaderCore, fill).CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("fill etcd: %w\n%s", err, out)

@@ -108,7 +108,8 @@ func (a *apiServer) churn(ctx context.Context) error {
 		}
 		for i := 0; i < eventsPerStep && err == nil; i++ {
 			key, event := fmt.Sprintf("%s%s.%016x", eventPrefix, podName(pods[i]), round), &object{writes: int(round)}
-			err = a.write(ctx, n, key, event, &pb.PutRequest{Value: event.value(pods[i], eventBytes), Lease: leases[n*eventsPerStep/eventsPerLease]})
+			err = a.write(ctx, n, key, event,
+				&pb.PutRequest{Value: event.value(pods[i], eventBytes), Lease: leases[n*eventsPerStep/eventsPerLease]})
 		}
 		for i := 0; i < renewalsPerStep && err == nil; i++ {
 			err = a.renew(ctx, (n/podWriters*renewalsPerStep+i)*podWriters+n%podWriters)
@@ -130,7 +131,9 @@ func (a *apiServer) runSteps(ctx context.Context, steps int, writesPerStep map[s
 		}
 		stream, err := pb.NewWatchClient(a.conns[i]).Watch(ctx, anyResponseSize)
 		if err == nil {
-			err = createWatch(stream, &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: prefixEnd(prefix), StartRevision: a.revision + 1, PrevKv: true})
+			err = createWatch(stream, &pb.WatchCreateRequest{
+				Key: []byte(prefix), RangeEnd: prefixEnd(prefix), StartRevision: a.revision + 1, PrevKv: true,
+			})
 		}
 		if err != nil {
 			cancel()
@@ -163,7 +166,8 @@ func receiveEvents(stream pb.Watch_WatchClient, count int) error {
 			created, deleted := e.Kv.GetVersion() == 1, e.Type == mvccpb.Event_DELETE
 			if count--; count < 0 || e.Kv.GetModRevision() <= revision ||
 				created != (len(e.PrevKv.GetValue()) == 0) || deleted != (len(e.Kv.GetValue()) == 0) {
-				return fmt.Errorf("incorrect response: the event for %s after revision %d is unexpected or incomplete", e.Kv.GetKey(), revision)
+				return fmt.Errorf("incorrect response: the event for %s after revision %d is unexpected or incomplete",
+					e.Kv.GetKey(), revision)
 			}
 			revision = e.Kv.ModRevision
 		}
@@ -245,7 +249,8 @@ func (a *apiServer) page(ctx context.Context, first, limit int, revision int64) 
 		return err
 	}
 	if left := len(a.pods) - first; len(r.Kvs) != min(limit, left) || r.Count != int64(left) || r.More != (left > limit) {
-		return fmt.Errorf("incorrect response: a page of the last %d pods has %d keys, count %d and more=%t", left, len(r.Kvs), r.Count, r.More)
+		return fmt.Errorf("incorrect response: a page of the last %d pods has %d keys, count %d and more=%t", left,
+			len(r.Kvs), r.Count, r.More)
 	}
 	return verifyPods(a.pods, first, r.Kvs)
 }
@@ -254,7 +259,8 @@ func (a *apiServer) page(ctx context.Context, first, limit int, revision int64) 
 func (a *apiServer) stream(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := pb.NewKVClient(a.conns[0]).RangeStream(ctx, &pb.RangeRequest{Key: []byte(podPrefix), RangeEnd: prefixEnd(podPrefix)}, anyResponseSize)
+	stream, err := pb.NewKVClient(a.conns[0]).
+		RangeStream(ctx, &pb.RangeRequest{Key: []byte(podPrefix), RangeEnd: prefixEnd(podPrefix)}, anyResponseSize)
 	received := 0
 	for err == nil {
 		var r *pb.RangeStreamResponse

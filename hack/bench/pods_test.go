@@ -16,7 +16,8 @@ func TestPodsWorkload(t *testing.T) {
 	}
 	binary := filepath.Join(t.TempDir(), "metastore")
 	// Unlike `go build`, `go run` caches the linked binary. With -exec, it copies the binary instead of running it.
-	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../../server/cmd/metastore", binary).CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../../server/cmd/metastore",
+		binary).CombinedOutput(); err != nil {
 		t.Fatalf("build the server: %v\n%s", err, out)
 	}
 	s := settings{MetaStore: binary, Engines: []string{"memory"}, Pods: 600, TLS: true, diskDir: t.TempDir()}

@@ -97,7 +97,8 @@ func (r *results) print(out io.Writer) error {
 		if c.Workload == podsWorkload {
 			size = fmt.Sprintf("with %d pods, mTLS %t", r.Settings.Pods, r.Settings.TLS)
 		}
-		fmt.Fprintf(out, "\n%s on %s, members %d; medians of %d runs %s (ratio to etcd in parentheses)\n", c.Workload, c.Disk, c.Members, r.Settings.Rounds, size)
+		fmt.Fprintf(out, "\n%s on %s, members %d; medians of %d runs %s (ratio to etcd in parentheses)\n", c.Workload,
+			c.Disk, c.Members, r.Settings.Rounds, size)
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 		fmt.Fprintln(w, "\tops/s\tp50\tp99\tserver CPU/op\tpeak RSS\twritten\tdata\tclient CPU/op\t")
 		etcd := c.Servers[0].Median
@@ -117,7 +118,8 @@ func (r *results) print(out io.Writer) error {
 				withRatio(formatMicros(m.CPU), m, base, func(m *medians) float64 { return m.CPU }),
 				withRatio(formatMegabytes(m.RSSPeakBytes), m, base, func(m *medians) float64 { return m.RSSPeakBytes }),
 				withRatio(formatMegabytes(m.WrittenBytes), m, base, func(m *medians) float64 { return m.WrittenBytes }),
-				withRatio(formatMegabytes(m.DataBytes), m, base, func(m *medians) float64 { return m.DataBytes }), formatMicros(m.ClientCPU))
+				withRatio(formatMegabytes(m.DataBytes), m, base, func(m *medians) float64 { return m.DataBytes }),
+				formatMicros(m.ClientCPU))
 		}
 		if err := w.Flush(); err != nil { // Flush also reports earlier write errors
 			return err
@@ -151,7 +153,8 @@ func (c *comparison) printFigureTable(out io.Writer) error {
 				fmt.Fprint(w, "\t")
 				continue
 			}
-			text := withRatio(fmt.Sprintf("%.4g %s", s.Median.Figures[i], f.Unit), s.Median, base, func(m *medians) float64 { return m.Figures[i] })
+			text := withRatio(fmt.Sprintf("%.4g %s", s.Median.Figures[i], f.Unit), s.Median, base,
+				func(m *medians) float64 { return m.Figures[i] })
 			if slices.ContainsFunc(s.Runs, func(r report) bool { return slices.Contains(r.Refused, f.Name) }) {
 				text = "refused"
 			} else if s.Name == c.Servers[0].Name {

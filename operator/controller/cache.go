@@ -21,8 +21,10 @@ func CacheOptions(namespace string) cache.Options {
 	members := cache.ByObject{Label: componentLabelSelector(resources.ComponentMember)}
 	jobs := cache.ByObject{Label: componentLabelSelector(resources.ComponentBackup)}
 	o := cache.Options{DefaultTransform: kube.StripUnusedMetadata, ByObject: map[client.Object]cache.ByObject{
-		&appsv1.StatefulSet{}:           members,
-		&corev1.Pod{}:                   {Label: componentLabelSelector(resources.ComponentMember, resources.ComponentBackup, resources.ComponentArchiver)},
+		&appsv1.StatefulSet{}: members,
+		&corev1.Pod{}: {
+			Label: componentLabelSelector(resources.ComponentMember, resources.ComponentBackup, resources.ComponentArchiver),
+		},
 		&batchv1.Job{}:                  jobs,
 		&corev1.PersistentVolumeClaim{}: members,
 		&corev1.ConfigMap{}:             members,

@@ -79,7 +79,8 @@ func needsLogin(err error) bool {
 		err = rpctypes.Error(raw.GRPCStatus().Err())
 	}
 	for _, e := range []error{
-		rpctypes.ErrUserEmpty, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrUserNotFound, rpctypes.ErrPermissionDenied,
+		rpctypes.ErrUserEmpty, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrUserNotFound,
+		rpctypes.ErrPermissionDenied,
 	} {
 		if errors.Is(err, e) {
 			return true

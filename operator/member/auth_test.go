@@ -61,7 +61,9 @@ func (g *authServer) UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthU
 	return nil, rpctypes.ErrGRPCUserAlreadyExist
 }
 
-func (g *authServer) UserChangePassword(_ context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
+func (g *authServer) UserChangePassword(
+	_ context.Context, r *pb.AuthUserChangePasswordRequest,
+) (*pb.AuthUserChangePasswordResponse, error) {
 	g.set(g.enabled, r.Password)
 	return &pb.AuthUserChangePasswordResponse{}, nil
 }

@@ -300,9 +300,10 @@ func getStatus(ctx context.Context, c *clientv3.Client) (Status, error) {
 func statusFromHeaders(header metadata.MD) (s Status, ok bool) {
 	s = Status{
 		ID: ID(parseUintHeader(header, headerMemberID)), ClusterID: parseUintHeader(header, headerClusterID),
-		Version:     strings.Join(header.Get(headerVersion), ""),
-		RaftIndex:   parseUintHeader(header, headerCommitIndex),
-		LastLogTerm: parseUintHeader(header, headerLastLogTerm), LastLogIndex: parseUintHeader(header, headerLastLogIndex), LastLogEntryByGroup: parseLastLogEntriesHeader(header),
+		Version:      strings.Join(header.Get(headerVersion), ""),
+		RaftIndex:    parseUintHeader(header, headerCommitIndex),
+		LastLogTerm:  parseUintHeader(header, headerLastLogTerm),
+		LastLogIndex: parseUintHeader(header, headerLastLogIndex), LastLogEntryByGroup: parseLastLogEntriesHeader(header),
 		EffectiveTuningJSON: strings.Join(header.Get(headerSettings), ""),
 		Errors:              []string{rpctypes.ErrNoLeader.Error()},
 	}
@@ -366,7 +367,8 @@ func translateError(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrMemberNotFound):
 		return ErrMemberNotFound
-	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady), errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted),
+	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady), errors.Is(err, rpctypes.ErrUnhealthy),
+		errors.Is(err, rpctypes.ErrMemberNotEnoughStarted),
 		errors.Is(err, rpctypes.ErrNoLeader), errors.Is(err, rpctypes.ErrNotLeader):
 		return fmt.Errorf("%w: %w", ErrTemporarilyRejected, err)
 	default:

@@ -36,7 +36,8 @@ func (s *server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLastLogIndex, "31", headerLastLogTerm, "3", headerLastLogEntries, "2:3/7 4:2/9", headerSettings, "{}", headerWriteFingerprint, "7f"))
+	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLastLogIndex, "31",
+		headerLastLogTerm, "3", headerLastLogEntries, "2:3/7 4:2/9", headerSettings, "{}", headerWriteFingerprint, "7f"))
 }
 
 func (s *server) MemberList(_ context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -109,10 +110,13 @@ func TestObserveUsesTheNewestMemberList(t *testing.T) {
 	if v.MemberListErr != nil || len(v.Members) != 2 || v.Members[0].ID != 1 || !v.Members[1].IsLearner {
 		t.Fatalf("members %+v, %v", v.Members, v.MemberListErr)
 	}
-	if logs := v.StatusByEndpoint[cut].LastLogEntryByGroup; !maps.Equal(logs, map[int]RaftLogPosition{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
+	if logs := v.StatusByEndpoint[cut].LastLogEntryByGroup; !maps.Equal(logs,
+		map[int]RaftLogPosition{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
 		t.Errorf("the logs of the other groups end with %v", logs)
 	}
-	if len(v.StatusByEndpoint) != 3 || v.StatusByEndpoint[cut].ID != 3 || v.StatusByEndpoint[cut].AppliedIndex != 30 || v.StatusByEndpoint[cut].ClusterID != 0xc || v.StatusByEndpoint[cut].LastLogIndex != 31 || v.StatusByEndpoint[cut].LastLogTerm != 3 ||
+	if len(v.StatusByEndpoint) != 3 || v.StatusByEndpoint[cut].ID != 3 || v.StatusByEndpoint[cut].AppliedIndex != 30 ||
+		v.StatusByEndpoint[cut].ClusterID != 0xc || v.StatusByEndpoint[cut].LastLogIndex != 31 ||
+		v.StatusByEndpoint[cut].LastLogTerm != 3 ||
 		v.StatusByEndpoint[cut].Version != "0.2.0" || v.StatusByEndpoint[cut].WriteFingerprint != "7f" {
 		t.Fatalf("status %+v, errors %v", v.StatusByEndpoint, v.ErrByEndpoint)
 	}
@@ -183,8 +187,9 @@ func TestGroupLogsOfOlderMembers(t *testing.T) {
 
 func TestOnlyTransientErrorsAreErrNotReady(t *testing.T) {
 	for refusal, want := range map[error]bool{
-		rpctypes.ErrGRPCUnhealthy: true, rpctypes.ErrGRPCMemberNotEnoughStarted: true, rpctypes.ErrGRPCNoLeader: true, rpctypes.ErrGRPCNotLeader: true,
-		rpctypes.ErrGRPCTimeout: false, rpctypes.ErrGRPCMemberNotLearner: false,
+		rpctypes.ErrGRPCUnhealthy: true, rpctypes.ErrGRPCMemberNotEnoughStarted: true, rpctypes.ErrGRPCNoLeader: true,
+		rpctypes.ErrGRPCNotLeader: true,
+		rpctypes.ErrGRPCTimeout:   false, rpctypes.ErrGRPCMemberNotLearner: false,
 	} {
 		err := NewEtcdClient(Options{}).PromoteLearner(t.Context(), []string{serve(t, &server{promote: refusal})}, 1)
 		if errors.Is(err, ErrTemporarilyRejected) != want || !errors.Is(err, rpctypes.Error(refusal)) {

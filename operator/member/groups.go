@@ -104,7 +104,9 @@ func (e *EtcdClient) FetchLoad(ctx context.Context, endpoints map[ID]string) (Cl
 		}
 		for _, k := range keyspaces.GetKeyspaces() {
 			if !k.GetImporting() && !k.GetReloading() {
-				out.Keyspaces = append(out.Keyspaces, KeyspacePlacement{Name: k.GetName(), ID: k.GetId(), GroupID: k.GetGroup(), Revision: k.GetRevision(), SizeBytes: k.GetSizeBytes()})
+				out.Keyspaces = append(out.Keyspaces, KeyspacePlacement{
+					Name: k.GetName(), ID: k.GetId(), GroupID: k.GetGroup(), Revision: k.GetRevision(), SizeBytes: k.GetSizeBytes(),
+				})
 			}
 		}
 		return nil
@@ -168,7 +170,8 @@ const (
 
 // scrapeAllCPUUsage scrapes all members concurrently.
 func (e *EtcdClient) scrapeAllCPUUsage(ctx context.Context, endpoints map[ID]string) (map[ID]CPUUsage, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout) // use the longer timeout, because a busy member may be slow to serve its metrics
+	// Use the longer timeout, because a busy member may be slow to serve its metrics.
+	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout)
 	defer cancel()
 	transport := &http.Transport{TLSClientConfig: e.credentials.TLS.Clone(), DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()

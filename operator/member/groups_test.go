@@ -52,7 +52,9 @@ func (s multiGroupGroups) Add(context.Context, *metastorepb.GroupAddRequest) (*m
 }
 
 func (s *multiGroupServer) Status(context.Context, *metastorepb.UpgradeStatusRequest) (*metastorepb.UpgradeStatusResponse, error) {
-	return &metastorepb.UpgradeStatusResponse{Level: 4, NewestLevel: s.newest, Members: []*metastorepb.MemberLevel{{Id: 7, Level: s.newest}}}, nil
+	return &metastorepb.UpgradeStatusResponse{
+		Level: 4, NewestLevel: s.newest, Members: []*metastorepb.MemberLevel{{Id: 7, Level: s.newest}},
+	}, nil
 }
 
 // serve serves gRPC and metrics on one address, as members do.
@@ -86,7 +88,8 @@ func TestLoad(t *testing.T) {
 	endpoint, e := s.serve(t), NewEtcdClient(Options{})
 	got, err := e.FetchLoad(t.Context(), map[ID]string{7: endpoint})
 	want := ClusterLoad{
-		AtNewestFeatureLevel: true, Groups: []RaftGroup{{ID: 1, LeaderID: 7}, {ID: 2}}, Keyspaces: []KeyspacePlacement{{Name: "a", ID: 3, GroupID: 2, Revision: 5, SizeBytes: 6}},
+		AtNewestFeatureLevel: true, Groups: []RaftGroup{{ID: 1, LeaderID: 7}, {ID: 2}},
+		Keyspaces:        []KeyspacePlacement{{Name: "a", ID: 3, GroupID: 2, Revision: 5, SizeBytes: 6}},
 		CPUUsageByMember: map[ID]CPUUsage{7: {TotalSeconds: 12.5, AvailableCPUs: 4}},
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
@@ -108,9 +111,12 @@ func TestGroupsChange(t *testing.T) {
 	if id, err := e.AddGroup(t.Context(), endpoints); id != 3 || err != nil {
 		t.Errorf("added group %d, %v", id, err)
 	}
-	for code, moving := range map[codes.Code]bool{codes.OK: false, codes.DeadlineExceeded: true, codes.FailedPrecondition: true, codes.Unavailable: true, codes.Unknown: false} {
+	for code, moving := range map[codes.Code]bool{
+		codes.OK: false, codes.DeadlineExceeded: true, codes.FailedPrecondition: true, codes.Unavailable: true, codes.Unknown: false,
+	} {
 		s.move = grpcstatus.Error(code, "as the server says")
-		if err := e.MoveKeyspace(t.Context(), endpoints, "a", 2); errors.Is(err, ErrKeyspaceMoving) != moving || (err == nil) != (code == codes.OK) ||
+		if err := e.MoveKeyspace(t.Context(), endpoints, "a", 2); errors.Is(err, ErrKeyspaceMoving) != moving ||
+			(err == nil) != (code == codes.OK) ||
 			errors.Is(err, ErrKeyspaceMoveStarted) != (code == codes.DeadlineExceeded) {
 			t.Errorf("%s: got %v", code, err)
 		}

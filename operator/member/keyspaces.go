@@ -120,10 +120,12 @@ func (e *EtcdClient) GetKeyspace(ctx context.Context, endpoints []string, name s
 				HistoryRetentionSeconds: s.GetHistorySeconds(), ClientCA: s.GetClientCa(),
 			},
 			IsImporting: k.GetImporting() || k.GetReloading(),
-			Revision:    k.GetRevision(), AuthRevision: k.GetUsersRevision(), KeyCount: k.GetKeys(), SizeBytes: k.GetSizeBytes(), QuotaBytes: k.GetQuotaBytes(),
+			Revision:    k.GetRevision(), AuthRevision: k.GetUsersRevision(), KeyCount: k.GetKeys(),
+			SizeBytes: k.GetSizeBytes(), QuotaBytes: k.GetQuotaBytes(),
 		}
 		for _, alarm := range k.GetAlarms() {
-			out.HasNoSpaceAlarm, out.HasCorruptAlarm = out.HasNoSpaceAlarm || alarm == AlarmNoSpace, out.HasCorruptAlarm || alarm == AlarmCorrupt
+			out.HasNoSpaceAlarm, out.HasCorruptAlarm = out.HasNoSpaceAlarm ||
+				alarm == AlarmNoSpace, out.HasCorruptAlarm || alarm == AlarmCorrupt
 		}
 		return nil
 	})
@@ -211,7 +213,9 @@ func (e *EtcdClient) DeleteKeyspace(ctx context.Context, endpoints []string, nam
 }
 
 // callKeyspacesService calls the members' Keyspaces service.
-func (e *EtcdClient) callKeyspacesService(ctx context.Context, endpoints []string, call func(context.Context, metastorepb.KeyspacesClient) error) error {
+func (e *EtcdClient) callKeyspacesService(
+	ctx context.Context, endpoints []string, call func(context.Context, metastorepb.KeyspacesClient) error,
+) error {
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		return call(ctx, metastorepb.NewKeyspacesClient(c))
 	})
@@ -223,7 +227,9 @@ func (e *EtcdClient) callKeyspacesService(ctx context.Context, endpoints []strin
 
 // callAsAdmin runs call with a gRPC connection for MetaStore's non-etcd services. If authentication is
 // enabled and there is no valid cached token, it logs in as root and retries.
-func (e *EtcdClient) callAsAdmin(ctx context.Context, endpoints []string, call func(context.Context, grpc.ClientConnInterface) error) error {
+func (e *EtcdClient) callAsAdmin(
+	ctx context.Context, endpoints []string, call func(context.Context, grpc.ClientConnInterface) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout)
 	defer cancel()
 	c, err := e.dial(ctx, endpoints...)

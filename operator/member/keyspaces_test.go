@@ -39,7 +39,9 @@ func (h *keyspaceServer) Create(_ context.Context, r *metastorepb.KeyspaceCreate
 		return nil, grpcstatus.Error(codes.AlreadyExists, "there is one")
 	}
 	h.changes = append(h.changes, r.Settings)
-	h.all[r.Name] = &metastorepb.Keyspace{Name: r.Name, Settings: r.Settings, Revision: 3, SizeBytes: 7, QuotaBytes: 100, Alarms: []string{"NOSPACE"}}
+	h.all[r.Name] = &metastorepb.Keyspace{
+		Name: r.Name, Settings: r.Settings, Revision: 3, SizeBytes: 7, QuotaBytes: 100, Alarms: []string{"NOSPACE"},
+	}
 	return &metastorepb.KeyspaceCreateResponse{Keyspace: h.all[r.Name]}, nil
 }
 
@@ -85,7 +87,8 @@ func (h *keyspaceServer) List(context.Context, *metastorepb.KeyspaceListRequest)
 // ErrKeyspaceNotFound makes the operator create an empty keyspace, so GetKeyspace may return it only after
 // the members have confirmed that no soft-deleted keyspace has that name.
 func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
-	many := slices.Repeat([]*metastorepb.DeletedKeyspace{{Name: strings.Repeat("b", 63)}}, 70_000) // exceeds gRPC's default response size limit
+	// Exceeds gRPC's default response size limit.
+	many := slices.Repeat([]*metastorepb.DeletedKeyspace{{Name: strings.Repeat("b", 63)}}, 70_000)
 	for name, c := range map[string]struct {
 		member           *keyspaceServer
 		missing, deleted bool
@@ -93,7 +96,9 @@ func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
 		"another keyspace is deleted": {&keyspaceServer{deleted: []*metastorepb.DeletedKeyspace{{Name: "b"}}}, true, false},
 		"this keyspace is deleted":    {&keyspaceServer{deleted: []*metastorepb.DeletedKeyspace{{Name: "a"}}}, true, true},
 		"many others are deleted too": {&keyspaceServer{deleted: append(many, &metastorepb.DeletedKeyspace{Name: "a"})}, true, true},
-		"the listing fails":           {&keyspaceServer{listErr: grpcstatus.Error(codes.Unavailable, "etcdserver: leader changed")}, false, false},
+		"the listing fails": {
+			&keyspaceServer{listErr: grpcstatus.Error(codes.Unavailable, "etcdserver: leader changed")}, false, false,
+		},
 	} {
 		server := grpc.NewServer()
 		metastorepb.RegisterKeyspacesServer(server, c.member)
@@ -146,7 +151,8 @@ func TestKeyspaces(t *testing.T) {
 	if k, err := e.GetKeyspace(t.Context(), endpoint, "a"); err != nil || k.HasNoSpaceAlarm {
 		t.Errorf("after its alarms were ended: %+v, %v", k, err)
 	}
-	if err := e.UpdateKeyspaceSettings(t.Context(), endpoint, "a", settings, KeyspaceSettings{QuotaBytes: 100, MaxWatchers: 5}); err != nil {
+	if err := e.UpdateKeyspaceSettings(t.Context(), endpoint, "a", settings,
+		KeyspaceSettings{QuotaBytes: 100, MaxWatchers: 5}); err != nil {
 		t.Fatal(err)
 	}
 	five, hundred := int64(5), int64(100)

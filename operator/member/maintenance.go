@@ -72,7 +72,8 @@ func (e *EtcdClient) Defragment(ctx context.Context, endpoint string) error {
 		switch {
 		case timedOutAfterReachingMember(ctx, c, err):
 			return nil
-		case grpcstatus.Code(err) == codes.ResourceExhausted: // MetaStore returns this code for a full volume; etcd never returns it for Defragment
+		case grpcstatus.Code(err) == codes.ResourceExhausted:
+			// MetaStore returns this code for a full volume; etcd never returns it for Defragment.
 			return fmt.Errorf("%w: %s", ErrVolumeFull, grpcstatus.Convert(err).Message())
 		}
 		return err

@@ -76,17 +76,21 @@ func (e *EtcdClient) GetReplica(ctx context.Context, endpoints []string, keyspac
 }
 
 // StartReplica implements ReplicaAdmin.
-func (e *EtcdClient) StartReplica(ctx context.Context, endpoints []string, keyspace string, s ReplicaSource, discardDataAtRevision int64) (Replica, error) {
+func (e *EtcdClient) StartReplica(
+	ctx context.Context, endpoints []string, keyspace string, s ReplicaSource, discardDataAtRevision int64,
+) (Replica, error) {
 	return callReplicas(ctx, e, endpoints, sourceTimeout, metastorepb.ReplicasClient.Start, &metastorepb.ReplicaStartRequest{
 		Keyspace: keyspace, DiscardDataAtRevision: discardDataAtRevision, Source: &metastorepb.ReplicaSource{
-			Endpoints: s.Endpoints, Keyspace: s.Keyspace, Ca: s.CA, Cert: s.Cert, Key: s.Key, Username: s.Username, Password: s.Password, Tag: s.Tag,
+			Endpoints: s.Endpoints, Keyspace: s.Keyspace, Ca: s.CA, Cert: s.Cert, Key: s.Key, Username: s.Username,
+			Password: s.Password, Tag: s.Tag,
 		},
 	})
 }
 
 // PromoteReplica implements ReplicaAdmin.
 func (e *EtcdClient) PromoteReplica(ctx context.Context, endpoints []string, keyspace string, force bool) (Replica, error) {
-	return callReplicas(ctx, e, endpoints, sourceTimeout, metastorepb.ReplicasClient.Promote, &metastorepb.ReplicaPromoteRequest{Keyspace: keyspace, Force: force})
+	return callReplicas(ctx, e, endpoints, sourceTimeout, metastorepb.ReplicasClient.Promote,
+		&metastorepb.ReplicaPromoteRequest{Keyspace: keyspace, Force: force})
 }
 
 // AbortReplica implements ReplicaAdmin.
@@ -97,7 +101,8 @@ func (e *EtcdClient) AbortReplica(ctx context.Context, endpoints []string, keysp
 var errReplicasUnsupported = RefusedError{"the members' version does not support replicas; upgrade the cluster"}
 
 func callReplicas[R any](ctx context.Context, e *EtcdClient, endpoints []string, extraTimeout time.Duration,
-	method func(metastorepb.ReplicasClient, context.Context, R, ...grpc.CallOption) (*metastorepb.ReplicaStatusResponse, error), request R) (Replica, error) {
+	method func(metastorepb.ReplicasClient, context.Context, R, ...grpc.CallOption) (*metastorepb.ReplicaStatusResponse, error),
+	request R) (Replica, error) {
 	patient := *e
 	patient.options.AdminRequestTimeout += extraTimeout
 	var resp *metastorepb.ReplicaStatusResponse
@@ -115,10 +120,12 @@ func callReplicas[R any](ctx context.Context, e *EtcdClient, endpoints []string,
 	}
 	r := resp.GetReplica()
 	out := Replica{
-		Phase: v1alpha1.ReplicaPhase(r.GetPhase().Name()), Revision: r.GetRevision(), HasSource: r.GetSource() != nil, Tag: r.GetSource().GetTag(),
+		Phase: v1alpha1.ReplicaPhase(r.GetPhase().Name()), Revision: r.GetRevision(), HasSource: r.GetSource() != nil,
+		Tag: r.GetSource().GetTag(),
 		Lag: time.Duration(r.GetLagMillis()) * time.Millisecond, Error: r.GetError(), PromotionError: r.GetPromotionError(),
-		PromotionRequested: r.GetPromotionRequested(), Fenced: r.GetFenced(), Details: r.Details(), IsStandbyLoading: resp.IsStandbyLoading(),
-		AllKeyspaces: r.GetAllKeyspaces(), BelongsToStandby: r.GetSource() != nil && len(r.GetSource().GetEndpoints()) == 0,
+		PromotionRequested: r.GetPromotionRequested(), Fenced: r.GetFenced(), Details: r.Details(),
+		IsStandbyLoading: resp.IsStandbyLoading(),
+		AllKeyspaces:     r.GetAllKeyspaces(), BelongsToStandby: r.GetSource() != nil && len(r.GetSource().GetEndpoints()) == 0,
 	}
 	for _, k := range resp.GetKeyspaces() {
 		out.Lag = max(out.Lag, time.Duration(k.GetLagMillis())*time.Millisecond)

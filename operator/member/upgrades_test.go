@@ -25,9 +25,14 @@ func TestFeatureLevels(t *testing.T) {
 		status *metastorepb.UpgradeStatusResponse
 		want   FeatureLevels // the zero value means that an error is expected
 	}{
-		"first release":      {nil, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 1}},
-		"unfinished upgrade": {&metastorepb.UpgradeStatusResponse{Level: 1, NewestLevel: 9}, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 9}},
-		"silent member":      {&metastorepb.UpgradeStatusResponse{Level: 9, NewestLevel: 9, Members: []*metastorepb.MemberLevel{{Error: "timeout"}}}, FeatureLevels{}},
+		"first release": {nil, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 1}},
+		"unfinished upgrade": {
+			&metastorepb.UpgradeStatusResponse{Level: 1, NewestLevel: 9}, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 9},
+		},
+		"silent member": {
+			&metastorepb.UpgradeStatusResponse{Level: 9, NewestLevel: 9, Members: []*metastorepb.MemberLevel{{Error: "timeout"}}},
+			FeatureLevels{},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -260,9 +260,12 @@ func ValidateKeyPair(p KeyPair, hosts []string, usages []x509.ExtKeyUsage, now t
 		return fmt.Errorf("has a tls.crt that is not valid before %s; check the clocks", leaf.NotBefore.UTC().Format(time.RFC3339))
 	}
 	for _, usage := range usages {
-		o := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: maxTime(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
+		o := x509.VerifyOptions{
+			Roots: roots, Intermediates: intermediates, CurrentTime: maxTime(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage},
+		}
 		_, err := leaf.Verify(o)
-		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // replace x509's error message, which includes the current time and would change the status on every reconcile
+		// Replace x509's error message, which includes the current time and would change the status on every reconcile.
+		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired {
 			return fmt.Errorf("has a CA %q that is valid only from %s to %s; renew it, or check the clocks", e.Cert.Subject.CommonName,
 				e.Cert.NotBefore.UTC().Format(time.RFC3339), e.Cert.NotAfter.UTC().Format(time.RFC3339))
 		}

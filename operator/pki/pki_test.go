@@ -49,7 +49,8 @@ func TestIssuedCertificatesAreValid(t *testing.T) {
 	if at := now.Add(59 * time.Hour); NeedsRenewal(p.Cert, at) || !NeedsRenewal(p.Cert, at.Add(2*time.Hour)) {
 		t.Error("it is not due when a third of its time is left")
 	}
-	if forServers := issue(t, newTestCA(t, "a"), both[:1]).Cert; !HasUsages(p.Cert, both) || !HasUsages(forServers, both[:1]) || HasUsages(forServers, both) || HasUsages(nil, both) {
+	if forServers := issue(t, newTestCA(t, "a"), both[:1]).Cert; !HasUsages(p.Cert, both) ||
+		!HasUsages(forServers, both[:1]) || HasUsages(forServers, both) || HasUsages(nil, both) {
 		t.Error("GoodFor does not tell the usages")
 	}
 	if !NeedsRenewal(nil, now) || !NeedsRenewal([]byte("none"), now) {
@@ -86,7 +87,9 @@ func TestBadPairsAreExplained(t *testing.T) {
 		{"another's authority", func(p *KeyPair) { p.CABundle = b.Cert }, 0, "does not verify"},
 		{"ended", func(*KeyPair) {}, 91 * time.Hour, "expired at 2030-01-05T06:00:00Z; renew it"},
 		{"not begun", func(*KeyPair) {}, -time.Hour, "not valid before"},
-		{"authority out of its time", func(p *KeyPair) { *p = issue(t, late, both, "host") }, 0, `has a CA "late" that is valid only from 2030-`},
+		{"authority out of its time", func(p *KeyPair) {
+			*p = issue(t, late, both, "host")
+		}, 0, `has a CA "late" that is valid only from 2030-`},
 		{"slow clock", func(*KeyPair) {}, -8 * time.Minute, ""},
 		{"for clients only", func(p *KeyPair) { *p = issue(t, a, both[1:], "host") }, 0, "as a server certificate (usage server auth)"},
 		{"for servers only", func(p *KeyPair) { *p = issue(t, a, both[:1], "host") }, 0, "as a client certificate (usage client auth)"},
@@ -113,7 +116,8 @@ func rotationSteps(t *testing.T, p DeployedKeyPair, source KeyPair, at time.Time
 		if !changed {
 			return out
 		}
-		if again, soon := NextRotationStep(next, source, lifetimes, at.Add(time.Second)); soon && !bytes.Equal(again.CABundle, next.CABundle) && len(subtractBundle(next.CABundle, again.CABundle)) > 0 {
+		if again, soon := NextRotationStep(next, source, lifetimes, at.Add(time.Second)); soon &&
+			!bytes.Equal(again.CABundle, next.CABundle) && len(subtractBundle(next.CABundle, again.CABundle)) > 0 {
 			t.Error("an authority is forgotten before all can know")
 		}
 		p = next
@@ -150,9 +154,13 @@ func TestCARotationTakesThreeSteps(t *testing.T) {
 		{"at first", DeployedKeyPair{}, first, []string{"trusts a, shows a1"}},
 		{"no change", DeployedKeyPair{KeyPair: first}, first, nil},
 		{"renewal", DeployedKeyPair{KeyPair: first, ChangedAt: now}, renewed, []string{"trusts a, shows a2"}},
-		{"another authority", DeployedKeyPair{KeyPair: first}, second, []string{"trusts a+b, shows a1", "trusts a+b, shows b1", "trusts b, shows b1"}},
 		{
-			"and back in the midst of it", DeployedKeyPair{KeyPair: KeyPair{CABundle: MergeBundles(a.Cert, b.Cert), Cert: first.Cert, Key: first.Key}}, first,
+			"another authority", DeployedKeyPair{KeyPair: first}, second,
+			[]string{"trusts a+b, shows a1", "trusts a+b, shows b1", "trusts b, shows b1"},
+		},
+		{
+			"and back in the midst of it",
+			DeployedKeyPair{KeyPair: KeyPair{CABundle: MergeBundles(a.Cert, b.Cert), Cert: first.Cert, Key: first.Key}}, first,
 			[]string{"trusts a, shows a1"},
 		},
 	} {
@@ -244,8 +252,9 @@ func newChainCA(t *testing.T, by *KeyPair) KeyPair {
 		t.Fatal(err)
 	}
 	c := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: serial.String()}, NotBefore: now.Add(-maxClockSkew), NotAfter: now.Add(lifetimes.CA),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SerialNumber: serial, Subject: pkix.Name{CommonName: serial.String()}, NotBefore: now.Add(-maxClockSkew),
+		NotAfter: now.Add(lifetimes.CA),
+		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	parent, signer := c, crypto.Signer(key)
 	if by != nil {

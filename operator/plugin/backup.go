@@ -79,7 +79,9 @@ func (s *cliSession) findKeyspace(ctx context.Context, cluster, name string) (*v
 	return k, nil
 }
 
-func (s *cliSession) resolveBackupSettings(ctx context.Context, target backupTarget, o *backupFlags) (settings v1alpha1.BackupSettings, err error) {
+func (s *cliSession) resolveBackupSettings(
+	ctx context.Context, target backupTarget, o *backupFlags,
+) (settings v1alpha1.BackupSettings, err error) {
 	switch {
 	case o.pvcName != "":
 		settings.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: o.pvcName}
@@ -113,7 +115,8 @@ func (s *cliSession) resolveBackupSettings(ctx context.Context, target backupTar
 		s.logf("Using the settings of backup %s.", complete[0].Name)
 		return complete[0].Spec.BackupSettings, nil
 	}
-	return settings, fmt.Errorf("%s has no schedule or backup to copy a destination from; specify a PVC, for example --claim=backups --claim-size=20Gi", target)
+	return settings, fmt.Errorf(
+		"%s has no schedule or backup to copy a destination from; specify a PVC, for example --claim=backups --claim-size=20Gi", target)
 }
 
 // newObjectMeta returns the metadata for a new object, whose generated name includes the current time.
@@ -126,7 +129,9 @@ func (s *cliSession) newObjectMeta(kind, prefix string) (metav1.TypeMeta, metav1
 }
 
 func (s *cliSession) createBackup(ctx context.Context, w waitFlags, target backupTarget, settings v1alpha1.BackupSettings) error {
-	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: target.clusterName}, BackupSettings: settings}}
+	b := &v1alpha1.MetaStoreBackup{
+		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: target.clusterName}, BackupSettings: settings},
+	}
 	if target.keyspaceName != "" {
 		b.Spec.KeyspaceRef = &v1alpha1.KeyspaceRef{Name: target.keyspaceName}
 	}
@@ -141,7 +146,8 @@ func (s *cliSession) createBackup(ctx context.Context, w waitFlags, target backu
 	}
 	s.logf("Creating backup %s of %s.", name, target)
 	err = s.waitForCondition(ctx, w, waitTarget{
-		displayName: "backup " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "describe", "metastorebackup", name), conditionType: v1alpha1.ConditionComplete,
+		displayName: "backup " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "describe", "metastorebackup", name),
+		conditionType: v1alpha1.ConditionComplete,
 		readConditions: func(ctx context.Context) (_ []metav1.Condition, err error) {
 			if b, err = kubeapi.Backups.Get(ctx, s.kubeClient, s.namespace, name); err != nil {
 				return nil, err
@@ -153,7 +159,8 @@ func (s *cliSession) createBackup(ctx context.Context, w waitFlags, target backu
 		return withDescribeHint(err, s.formatKubectlCommand(s.namespace, "describe", "metastorebackup", name))
 	}
 	if m := b.Status.Manifest; m != nil {
-		return printResult(s.Out, "Backup %s is complete: revision %d, %s, in %s.", name, m.Revision, formatSize(m.StoredBytes), b.Status.Location)
+		return printResult(s.Out, "Backup %s is complete: revision %d, %s, in %s.", name, m.Revision,
+			formatSize(m.StoredBytes), b.Status.Location)
 	}
 	return printResult(s.Out, "Backup %s is complete.", name)
 }

@@ -69,7 +69,9 @@ func (s *cliSession) newCtlCommand() *cobra.Command {
 
 // execInMemberAndCaptureOutput runs a metastore subcommand in a member's container and returns its stdout. If member
 // is empty, a healthy member is chosen.
-func (s *cliSession) execInMemberAndCaptureOutput(ctx context.Context, f *advice.ObservedCluster, member, subcommand string, args ...string) ([]byte, error) {
+func (s *cliSession) execInMemberAndCaptureOutput(
+	ctx context.Context, f *advice.ObservedCluster, member, subcommand string, args ...string,
+) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberQueryTimeout)
 	defer cancel()
 	var out, stderr bytes.Buffer
@@ -86,7 +88,9 @@ func (s *cliSession) execInMemberAndCaptureOutput(ctx context.Context, f *advice
 // execInMemberAsRoot runs a metastore subcommand in a member's container, as the store's root user if
 // authentication is enabled. The root password is passed on stdin, because the API server logs the command's
 // arguments.
-func (s *cliSession) execInMemberAsRoot(ctx context.Context, f *advice.ObservedCluster, member string, streams kubeapi.IOStreams, subcommand string, args ...string) error {
+func (s *cliSession) execInMemberAsRoot(
+	ctx context.Context, f *advice.ObservedCluster, member string, streams kubeapi.IOStreams, subcommand string, args ...string,
+) error {
 	pod, err := s.chooseMemberPod(f, member)
 	if err != nil {
 		return err
@@ -100,7 +104,9 @@ func (s *cliSession) execInMemberAsRoot(ctx context.Context, f *advice.ObservedC
 	if auth := f.Cluster.Status.Auth; auth != nil && auth.Enabled && !slices.ContainsFunc(args, isCredentialFlag) {
 		password, err := s.readRootPassword(ctx, f.Cluster)
 		if err != nil {
-			return fmt.Errorf("authentication is enabled, but the root password cannot be read: %w; alternatively, pass --user=NAME:PASSWORD to the command", err)
+			return fmt.Errorf(
+				"authentication is enabled, but the root password cannot be read: %w; alternatively, "+
+					"pass --user=NAME:PASSWORD to the command", err)
 		}
 		in := []io.Reader{strings.NewReader(password + "\x00")}
 		if streams.In != nil {
@@ -129,7 +135,8 @@ func (s *cliSession) readRootPassword(ctx context.Context, c *v1alpha1.MetaStore
 			continue
 		}
 		isUserSecret := i > 0
-		if password = string(secret.Data[corev1.BasicAuthPasswordKey]); password != "" && (isUserSecret || secret.Labels["app.kubernetes.io/instance"] == c.Name) {
+		if password = string(secret.Data[corev1.BasicAuthPasswordKey]); password != "" &&
+			(isUserSecret || secret.Labels["app.kubernetes.io/instance"] == c.Name) {
 			return password, nil
 		}
 		err = fmt.Errorf("no root password found in Secret %s", name)
@@ -145,9 +152,12 @@ func (s *cliSession) chooseMemberPod(f *advice.ObservedCluster, name string) (*c
 		}
 		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", name, joinPodNames(f.MemberPods))
 	}
-	running := slices.DeleteFunc(slices.Clone(f.MemberPods), func(p corev1.Pod) bool { return advice.ServerContainerStatus(&p).State.Running == nil })
+	running := slices.DeleteFunc(slices.Clone(f.MemberPods), func(p corev1.Pod) bool {
+		return advice.ServerContainerStatus(&p).State.Running == nil
+	})
 	if len(running) == 0 {
-		return nil, fmt.Errorf("no member is running; to find out why, run: %s", s.formatKubectlCommand(s.namespace, "metastore", "status", f.Cluster.Name))
+		return nil, fmt.Errorf("no member is running; to find out why, run: %s",
+			s.formatKubectlCommand(s.namespace, "metastore", "status", f.Cluster.Name))
 	}
 	pod := slices.MinFunc(running, func(a, b corev1.Pod) int {
 		return cmp.Compare(podUnhealthinessScore(f, &a), podUnhealthinessScore(f, &b))
@@ -162,7 +172,9 @@ func podUnhealthinessScore(f *advice.ObservedCluster, pod *corev1.Pod) (n int) {
 	isVoter := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {
 		return m.Name == pod.Name && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower)
 	})
-	for _, problem := range []bool{!isVoter, !isPodReady(pod), pod.DeletionTimestamp != nil, status.Operation != nil && status.Operation.Member == pod.Name} {
+	for _, problem := range []bool{
+		!isVoter, !isPodReady(pod), pod.DeletionTimestamp != nil, status.Operation != nil && status.Operation.Member == pod.Name,
+	} {
 		if problem {
 			n++
 		}

@@ -23,12 +23,13 @@ type growFlags struct {
 
 func (s *cliSession) newGrowCommand() *cobra.Command {
 	var o growFlags
-	cmd := s.newSubcommand("grow", "Increase the quota, volume size or memory of a cluster, or the quota of a keyspace", func(ctx context.Context, name string) error {
-		if o.keyspaceName != "" {
-			return s.growKeyspace(ctx, name, &o)
-		}
-		return s.growCluster(ctx, name, &o)
-	})
+	cmd := s.newSubcommand("grow", "Increase the quota, volume size or memory of a cluster, or the quota of a keyspace",
+		func(ctx context.Context, name string) error {
+			if o.keyspaceName != "" {
+				return s.growKeyspace(ctx, name, &o)
+			}
+			return s.growCluster(ctx, name, &o)
+		})
 	fs := cmd.Flags()
 	fs.Var(&o.quota, "quota", "New quota, such as 4Gi. For a cluster, this triggers a rolling restart.")
 	fs.Var(&o.volumeSize, "size", "New size of each member's volume. Volumes cannot be shrunk later.")
@@ -61,7 +62,8 @@ func (s *cliSession) growCluster(ctx context.Context, name string, o *growFlags)
 	if r := c.Spec.Resources; r != nil {
 		memory = r.Limits.Memory().Value()
 	}
-	if err := errors.Join(o.quota.checkNotSmaller("quota", quota), o.volumeSize.checkNotSmaller("size", c.Spec.Storage.Size.Value()), o.memoryLimit.checkNotSmaller("memory", memory)); err != nil {
+	if err := errors.Join(o.quota.checkNotSmaller("quota", quota),
+		o.volumeSize.checkNotSmaller("size", c.Spec.Storage.Size.Value()), o.memoryLimit.checkNotSmaller("memory", memory)); err != nil {
 		return err
 	}
 	fields := map[string]any{}
@@ -84,10 +86,12 @@ func (s *cliSession) patchClusterSpec(ctx context.Context, w waitFlags, name str
 	}
 	s.logf("Updated the spec of %s. %s", name, gitOpsWarning)
 	if c.Spec.Paused || c.Spec.Hibernated {
-		return printResult(s.Out, "The change takes effect when the cluster is resumed: %s", s.formatKubectlCommand(s.namespace, "metastore", "resume", name))
+		return printResult(s.Out, "The change takes effect when the cluster is resumed: %s",
+			s.formatKubectlCommand(s.namespace, "metastore", "resume", name))
 	}
 	if u := c.Spec.Update; u != nil && u.Strategy == v1alpha1.UpdateOnDelete {
-		return printResult(s.Out, "The update strategy is OnDelete, so you may have to delete the pods yourself. Check with: %s", s.formatKubectlCommand(s.namespace, "metastore", "status", name))
+		return printResult(s.Out, "The update strategy is OnDelete, so you may have to delete the pods yourself. Check with: %s",
+			s.formatKubectlCommand(s.namespace, "metastore", "status", name))
 	}
 	if !w.shouldWait {
 		return nil
@@ -103,14 +107,17 @@ func (s *cliSession) growKeyspace(ctx context.Context, cluster string, o *growFl
 	if err := o.quota.checkNotSmaller("quota", k.Status.QuotaBytes); err != nil {
 		return err
 	}
-	if _, err := kubeapi.Keyspaces.PatchSpec(ctx, s.kubeClient, s.namespace, o.keyspaceName, map[string]any{"quota": o.quota.quantity}); err != nil {
+	if _, err := kubeapi.Keyspaces.PatchSpec(ctx, s.kubeClient, s.namespace, o.keyspaceName,
+		map[string]any{"quota": o.quota.quantity}); err != nil {
 		return err
 	}
 	if s.logf("Updated the spec of %s. %s", o.keyspaceName, gitOpsWarning); !o.shouldWait {
 		return nil
 	}
 	err = s.waitForCondition(ctx, o.waitFlags, waitTarget{
-		displayName: "keyspace " + o.keyspaceName, inspectCommand: s.formatKubectlCommand(s.namespace, "describe", "metastorekeyspace", o.keyspaceName), conditionType: v1alpha1.ConditionReady,
+		displayName:    "keyspace " + o.keyspaceName,
+		inspectCommand: s.formatKubectlCommand(s.namespace, "describe", "metastorekeyspace", o.keyspaceName),
+		conditionType:  v1alpha1.ConditionReady,
 		readConditions: func(ctx context.Context) (_ []metav1.Condition, err error) {
 			if k, err = kubeapi.Keyspaces.Get(ctx, s.kubeClient, s.namespace, o.keyspaceName); err != nil {
 				return nil, err

@@ -68,7 +68,8 @@ func (s *cliSession) fetchLiveKeyspaces(ctx context.Context, f *advice.ObservedC
 func buildKeyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.LiveKeyspace) textTable {
 	t := textTable{{"OBJECT", "KEYSPACE", "GROUP", "KEYS", "REVISION", "SIZE", "STATE"}}
 	add := func(object string, k advice.LiveKeyspace, state string) {
-		t.addRow(object, k.Name, fmt.Sprint(k.RaftGroupID), fmt.Sprint(k.KeyCount), fmt.Sprint(k.Revision), formatUsage(k.SizeBytes, k.QuotaBytes), cmp.Or(strings.Join(k.Alarms, " "), state))
+		t.addRow(object, k.Name, fmt.Sprint(k.RaftGroupID), fmt.Sprint(k.KeyCount), fmt.Sprint(k.Revision),
+			formatUsage(k.SizeBytes, k.QuotaBytes), cmp.Or(strings.Join(k.Alarms, " "), state))
 	}
 	for _, o := range objects {
 		ready := advice.FindCondition(o.Status.Conditions, v1alpha1.ConditionReady)
@@ -81,7 +82,8 @@ func buildKeyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.Live
 		}
 		i := slices.IndexFunc(live, func(k advice.LiveKeyspace) bool { return k.Name == o.Status.Keyspace })
 		if i < 0 {
-			t.addRow(object, cellOrDash(o.Status.Keyspace), emptyCell, emptyCell, fmt.Sprint(o.Status.Revision), formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)
+			t.addRow(object, cellOrDash(o.Status.Keyspace), emptyCell, emptyCell, fmt.Sprint(o.Status.Revision),
+				formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)
 			continue
 		}
 		add(object, live[i], state)

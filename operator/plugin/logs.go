@@ -93,7 +93,8 @@ func (s *cliSession) selectLogPods(ctx context.Context, c *v1alpha1.MetaStoreClu
 	case o.memberPodName != "":
 		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", o.memberPodName, joinPodNames(pods))
 	case len(pods) == 0 && !o.follow:
-		return nil, fmt.Errorf("the cluster currently has no matching pods; see: %s", s.formatKubectlCommand(s.namespace, "metastore", "status", c.Name))
+		return nil, fmt.Errorf("the cluster currently has no matching pods; see: %s",
+			s.formatKubectlCommand(s.namespace, "metastore", "status", c.Name))
 	}
 	return pods, nil
 }

@@ -20,7 +20,8 @@ func (s *cliSession) newMembersCommand() *cobra.Command {
 		}
 		t := buildMemberTable(f, true)
 		if len(t) == 0 {
-			return printResult(s.Out, "The cluster currently has no members. To find out why, run: %s", s.formatKubectlCommand(s.namespace, "metastore", "status", f.Cluster.Name))
+			return printResult(s.Out, "The cluster currently has no members. To find out why, run: %s",
+				s.formatKubectlCommand(s.namespace, "metastore", "status", f.Cluster.Name))
 		}
 		return t.print(s.Out)
 	})
@@ -59,7 +60,8 @@ func buildMemberTable(f *advice.ObservedCluster, wide bool) textTable {
 		if pod != nil {
 			restarts = fmt.Sprint(advice.ServerContainerStatus(pod).RestartCount)
 		}
-		t.addRow(row([]string{cellOrDash(m.Name), cellOrDash(string(m.Role)), lag, used}, []string{cellOrDash(m.ID), cellOrDash(m.Version), cellOrDash(m.Node), restarts}, describeMemberState(&m, pod))...)
+		t.addRow(row([]string{cellOrDash(m.Name), cellOrDash(string(m.Role)), lag, used},
+			[]string{cellOrDash(m.ID), cellOrDash(m.Version), cellOrDash(m.Node), restarts}, describeMemberState(&m, pod))...)
 	}
 	return t
 }

@@ -107,13 +107,17 @@ func (s backupTarget) String() string {
 	return "cluster " + s.clusterName
 }
 
-func (s *cliSession) listBackups(ctx context.Context, target ...backupTarget) ([]v1alpha1.MetaStoreBackup, []v1alpha1.MetaStoreBackupSchedule, error) {
+func (s *cliSession) listBackups(
+	ctx context.Context, target ...backupTarget,
+) ([]v1alpha1.MetaStoreBackup, []v1alpha1.MetaStoreBackupSchedule, error) {
 	backups, err := kubeapi.Backups.List(ctx, s.kubeClient, s.namespace, "")
 	if err != nil {
 		return nil, nil, err
 	}
 	schedules, err := kubeapi.Schedules.List(ctx, s.kubeClient, s.namespace, "")
-	return slices.DeleteFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !slices.Contains(target, backupTargetFromSpec(&b.Spec)) }),
+	return slices.DeleteFunc(backups, func(b v1alpha1.MetaStoreBackup) bool {
+			return !slices.Contains(target, backupTargetFromSpec(&b.Spec))
+		}),
 		slices.DeleteFunc(schedules, func(o v1alpha1.MetaStoreBackupSchedule) bool {
 			return !slices.Contains(target, backupTargetFromSpec(&o.Spec.Template.Spec))
 		}), err

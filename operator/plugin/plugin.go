@@ -71,7 +71,8 @@ func New(streams kubeapi.IOStreams) *cobra.Command {
 		return fmt.Errorf("%w; run %s --help to list the flags", err, cmd.CommandPath())
 	})
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.AddCommand(s.newStatusCommand(), s.newMembersCommand(), s.newKeyspacesCommand(), s.newBackupCommand(), s.newRestoreCommand(), s.newRecoverCommand(),
+	root.AddCommand(s.newStatusCommand(), s.newMembersCommand(), s.newKeyspacesCommand(), s.newBackupCommand(),
+		s.newRestoreCommand(), s.newRecoverCommand(),
 		s.newGrowCommand(), s.newResumeCommand(), s.newLogsCommand(), s.newCtlCommand(), s.newSupportBundleCommand())
 	return root
 }
@@ -124,7 +125,8 @@ func (s *cliSession) initKubeClient() error {
 	}
 	// RawConfig cannot fail here, because ClientConfig has already loaded the kubeconfig.
 	raw, _ := s.kubeconfig.RawConfig()
-	s.kubeContextDescription = fmt.Sprintf("context %s (%s)", cmp.Or(s.connectionFlags.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
+	s.kubeContextDescription = fmt.Sprintf("context %s (%s)",
+		cmp.Or(s.connectionFlags.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
 	config.UserAgent = "kubectl-metastore/" + pluginVersion
 	s.kubeClient, err = kubeapi.New(config)
 	return err

@@ -39,12 +39,13 @@ type restoreFlags struct {
 
 func (s *cliSession) newRestoreCommand() *cobra.Command {
 	var o restoreFlags
-	cmd := s.newSubcommand("restore", "Restore a cluster or a keyspace from a backup or to a point in time", func(ctx context.Context, name string) error {
-		if o.keyspaceName != "" {
-			return s.restoreKeyspace(ctx, name, &o)
-		}
-		return s.restoreCluster(ctx, name, &o)
-	})
+	cmd := s.newSubcommand("restore", "Restore a cluster or a keyspace from a backup or to a point in time",
+		func(ctx context.Context, name string) error {
+			if o.keyspaceName != "" {
+				return s.restoreKeyspace(ctx, name, &o)
+			}
+			return s.restoreCluster(ctx, name, &o)
+		})
 	cmd.Long, cmd.Example = restoreLongHelp, restoreExample
 	fs := cmd.Flags()
 	fs.StringVar(&o.keyspaceName, "keyspace", "", "Restore only this MetaStoreKeyspace.")
@@ -54,7 +55,8 @@ func (s *cliSession) newRestoreCommand() *cobra.Command {
 	fs.StringVar(&o.untilTime, "until", "", "With --schedule: target time, including the time zone, such as 2026-03-01T14:02:00+01:00.")
 	fs.Int64Var(&o.untilRevision, "until-revision", 0, "With --schedule: target revision. Combined with --until, selects the last "+
 		"occurrence of this revision at or before that time.")
-	fs.BoolVar(&o.allowForeignCluster, "allow-foreign-cluster", false, "Allow data from another cluster or keyspace, or from this cluster before an earlier restore.")
+	fs.BoolVar(&o.allowForeignCluster, "allow-foreign-cluster", false,
+		"Allow data from another cluster or keyspace, or from this cluster before an earlier restore.")
 	fs.BoolVar(&o.backupFirst, "backup-first", true, "Back up the current data first, unless it is lost or corrupt.")
 	fs.BoolVarP(&o.skipConfirmation, "yes", "y", false, "Do not ask for confirmation before replacing the current data.")
 	o.addToFlagSet(fs)
@@ -64,7 +66,9 @@ func (s *cliSession) newRestoreCommand() *cobra.Command {
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		until, ok := toRFC3339(o.untilTime)
 		if o.untilTime != "" && !ok {
-			return fmt.Errorf("--until is %q; it must be a time with a time zone, such as 2026-03-01T14:02:00+01:00 or '2026-03-01 13:02:00 UTC'", o.untilTime)
+			return fmt.Errorf(
+				"--until is %q; it must be a time with a time zone, such as 2026-03-01T14:02:00+01:00 or '2026-03-01 13:02:00 UTC'",
+				o.untilTime)
 		}
 		o.untilTime = until
 		if fs.Changed("until-revision") && o.untilRevision < 1 {
@@ -93,13 +97,17 @@ func (s *cliSession) restoreCluster(ctx context.Context, name string, o *restore
 	revisionsAhead := c.Status.Revision
 	if b := from.backup; b != nil {
 		if f.IsFromOtherCluster(b) && !o.allowForeignCluster {
-			return fmt.Errorf("backup %s is from another cluster, or from this cluster before a restore; to use it anyway, add --allow-foreign-cluster", b.Name)
+			return fmt.Errorf(
+				"backup %s is from another cluster, or from this cluster before a restore; to use it anyway, "+
+					"add --allow-foreign-cluster", b.Name)
 		}
 		revisionsAhead -= b.Status.Manifest.Revision
 	}
 	spec := v1alpha1.MetaStoreRestoreSpec{
-		Mode: v1alpha1.RestoreInPlace, ClusterName: c.Name, ConfirmClusterName: c.Name, Source: &from.RestoreSource, Until: from.recoveryPoint,
-		AllowForeignCluster: &o.allowForeignCluster, RevisionBump: new(min(v1alpha1.DefaultRevisionBump+max(revisionsAhead, 0), maxRevisionBump)),
+		Mode: v1alpha1.RestoreInPlace, ClusterName: c.Name, ConfirmClusterName: c.Name, Source: &from.RestoreSource,
+		Until:               from.recoveryPoint,
+		AllowForeignCluster: &o.allowForeignCluster,
+		RevisionBump:        new(min(v1alpha1.DefaultRevisionBump+max(revisionsAhead, 0), maxRevisionBump)),
 	}
 	corrupt := slices.ContainsFunc(c.Status.Alarms, func(a v1alpha1.AlarmStatus) bool { return a.Type == v1alpha1.AlarmCorrupt })
 	backUpFirst := o.backupFirst && !corrupt && !f.AllMembersLost()
@@ -114,7 +122,8 @@ func (s *cliSession) restoreCluster(ctx context.Context, name string, o *restore
 	if !o.backupFirst && f.Condition(v1alpha1.ConditionAvailable).Status == metav1.ConditionTrue {
 		s.logf("Warning: %s has quorum and still has its data. This restore discards that data.", c.Name)
 	}
-	s.logf("All members of %s will be stopped, and all its keyspaces will be restored from %s. %s", c.Name, from.description, preRestoreBackupNotice(backUpFirst))
+	s.logf("All members of %s will be stopped, and all its keyspaces will be restored from %s. %s", c.Name,
+		from.description, preRestoreBackupNotice(backUpFirst))
 	if err := s.promptForConfirmation(ctx, o.skipConfirmation, c.Name); err != nil {
 		return err
 	}
@@ -141,7 +150,9 @@ func (s *cliSession) restoreKeyspace(ctx context.Context, cluster string, o *res
 		return fmt.Errorf("the source contains data of %s, not of %s; to use it anyway, add --allow-foreign-cluster", sourceTarget, target)
 	}
 	restores, err := kubeapi.Restores.List(ctx, s.kubeClient, s.namespace, "")
-	f := &advice.ObservedCluster{Restores: slices.DeleteFunc(restores, func(r v1alpha1.MetaStoreRestore) bool { return r.Spec.KeyspaceName != k.Name })}
+	f := &advice.ObservedCluster{
+		Restores: slices.DeleteFunc(restores, func(r v1alpha1.MetaStoreRestore) bool { return r.Spec.KeyspaceName != k.Name }),
+	}
 	f.OperatorDeployments, f.IsOperatorListComplete = s.listOperatorDeployments(ctx)
 	if err := cmp.Or(err, s.checkCanRestore(f)); err != nil {
 		return err
@@ -149,7 +160,8 @@ func (s *cliSession) restoreKeyspace(ctx context.Context, cluster string, o *res
 	nothingToSave := ready.Reason == v1alpha1.ReasonKeyspaceCorrupt || ready.Reason == v1alpha1.ReasonAwaitingRestore
 	backUpFirst := o.backupFirst && !nothingToSave
 	if ready.Status != metav1.ConditionTrue && ready.Reason != v1alpha1.ReasonKeyspaceFull && !nothingToSave {
-		return fmt.Errorf("keyspace %s cannot be restored now: %s; see: %s", k.Name, cmp.Or(ready.Message, "the operator has not reported its status yet"),
+		return fmt.Errorf("keyspace %s cannot be restored now: %s; see: %s", k.Name,
+			cmp.Or(ready.Message, "the operator has not reported its status yet"),
 			s.formatKubectlCommand(s.namespace, "describe", "metastorekeyspace", k.Name))
 	}
 	s.logf("Keyspace %s will be restored from %s. %s", k.Name, from.description, preRestoreBackupNotice(backUpFirst))
@@ -162,7 +174,8 @@ func (s *cliSession) restoreKeyspace(ctx context.Context, cluster string, o *res
 		}
 	}
 	return s.createRestore(ctx, o.waitFlags, target, v1alpha1.MetaStoreRestoreSpec{
-		Mode: v1alpha1.RestoreKeyspace, KeyspaceName: k.Name, ConfirmKeyspaceName: k.Name, Source: &from.RestoreSource, Until: from.recoveryPoint,
+		Mode: v1alpha1.RestoreKeyspace, KeyspaceName: k.Name, ConfirmKeyspaceName: k.Name, Source: &from.RestoreSource,
+		Until: from.recoveryPoint,
 	})
 }
 
@@ -178,11 +191,14 @@ func preRestoreBackupNotice(backedUp bool) string {
 func (s *cliSession) checkCanRestore(f *advice.ObservedCluster) error {
 	switch r := f.RunningRestore(); {
 	case f.IsOperatorDown():
-		return errors.New("the operator is not running, so the restore would not start; start the operator first (see kubectl metastore status)")
+		return errors.New(
+			"the operator is not running, so the restore would not start; start the operator first (see kubectl metastore status)")
 	case r != nil:
-		return fmt.Errorf("restore %s is still in progress; see: %s", r.Name, s.formatKubectlCommand(s.namespace, "describe", "metastorerestore", r.Name))
+		return fmt.Errorf("restore %s is still in progress; see: %s", r.Name,
+			s.formatKubectlCommand(s.namespace, "describe", "metastorerestore", r.Name))
 	case f.Cluster != nil && (f.Cluster.Spec.Paused || f.Cluster.Spec.Hibernated):
-		return fmt.Errorf("the cluster is paused or hibernated; resume it first: %s", s.formatKubectlCommand(s.namespace, "metastore", "resume", f.Cluster.Name, "--wait=false"))
+		return fmt.Errorf("the cluster is paused or hibernated; resume it first: %s",
+			s.formatKubectlCommand(s.namespace, "metastore", "resume", f.Cluster.Name, "--wait=false"))
 	}
 	return nil
 }
@@ -201,7 +217,8 @@ func (s *cliSession) createRestore(ctx context.Context, w waitFlags, target back
 	}
 	s.logf("Created MetaStoreRestore %s.", name)
 	err = s.waitForCondition(ctx, w, waitTarget{
-		displayName: "restore " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "describe", "metastorerestore", name), conditionType: v1alpha1.ConditionComplete,
+		displayName: "restore " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "describe", "metastorerestore", name),
+		conditionType: v1alpha1.ConditionComplete,
 		readConditions: func(ctx context.Context) (_ []metav1.Condition, err error) {
 			if r, err = kubeapi.Restores.Get(ctx, s.kubeClient, s.namespace, name); err != nil {
 				return nil, err
@@ -215,7 +232,8 @@ func (s *cliSession) createRestore(ctx context.Context, w waitFlags, target back
 	if err != nil {
 		return withDescribeHint(err, s.formatKubectlCommand(s.namespace, "describe", "metastorerestore", name))
 	}
-	if err := printResult(s.Out, "Restore %s is complete: %s.", name, advice.FindCondition(r.Status.Conditions, v1alpha1.ConditionComplete).Message); err != nil || target.clusterName == "" {
+	if err := printResult(s.Out, "Restore %s is complete: %s.", name,
+		advice.FindCondition(r.Status.Conditions, v1alpha1.ConditionComplete).Message); err != nil || target.clusterName == "" {
 		return err
 	}
 	return s.waitForCluster(ctx, w, target.clusterName)

@@ -27,7 +27,9 @@ type restoreSource struct {
 // findRestoreSource returns the backup or change archive that the flags select. If the flags select none, it
 // prints the available backups and archives of target and of the additional targets in others, and returns an
 // error.
-func (s *cliSession) findRestoreSource(ctx context.Context, o *restoreFlags, target backupTarget, others ...backupTarget) (*restoreSource, error) {
+func (s *cliSession) findRestoreSource(
+	ctx context.Context, o *restoreFlags, target backupTarget, others ...backupTarget,
+) (*restoreSource, error) {
 	switch {
 	case o.backupName != "":
 		return s.restoreSourceFromBackup(ctx, target, o.backupName)
@@ -55,8 +57,10 @@ func (s *cliSession) restoreSourceFromBackup(ctx context.Context, target backupT
 	}
 	createdAt := b.Status.Manifest.CreatedAt.Time
 	return &restoreSource{
-		RestoreSource: v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}}, backupOrigin: backupTargetFromSpec(&b.Spec), backupSettings: b.Spec.BackupSettings, backup: b,
-		description: fmt.Sprintf("backup %s of %s, taken at %s (%s)", name, backupTargetFromSpec(&b.Spec), createdAt.UTC().Format(time.RFC3339), formatRelativeTime(createdAt)),
+		RestoreSource: v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}},
+		backupOrigin:  backupTargetFromSpec(&b.Spec), backupSettings: b.Spec.BackupSettings, backup: b,
+		description: fmt.Sprintf("backup %s of %s, taken at %s (%s)", name, backupTargetFromSpec(&b.Spec),
+			createdAt.UTC().Format(time.RFC3339), formatRelativeTime(createdAt)),
 	}, checkRestoreSourceScope(target, &b.Spec, "backup "+name)
 }
 
@@ -69,11 +73,16 @@ func (s *cliSession) restoreSourceFromSchedule(ctx context.Context, target backu
 		return nil, fmt.Errorf("schedule %s has no change archive; select one of its backups with --backup", o.scheduleName)
 	}
 	template := &schedule.Spec.Template.Spec
-	from := &restoreSource{RestoreSource: v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: o.scheduleName}}, backupOrigin: backupTargetFromSpec(template), backupSettings: template.BackupSettings}
+	from := &restoreSource{
+		RestoreSource: v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: o.scheduleName}},
+		backupOrigin:  backupTargetFromSpec(template), backupSettings: template.BackupSettings,
+	}
 	recoveryPoint := cmp.Or(o.untilTime, "the latest recovery point")
 	switch {
 	case o.untilRevision > 0:
-		from.recoveryPoint, recoveryPoint = &v1alpha1.RestoreUntil{Time: o.untilTime, Revision: &o.untilRevision}, fmt.Sprint("revision ", o.untilRevision)
+		from.recoveryPoint, recoveryPoint = &v1alpha1.RestoreUntil{
+			Time: o.untilTime, Revision: &o.untilRevision,
+		}, fmt.Sprint("revision ", o.untilRevision)
 		if o.untilTime != "" {
 			recoveryPoint += ", not later than " + o.untilTime
 		}
@@ -93,12 +102,14 @@ func (s *cliSession) printRestoreSources(ctx context.Context, target backupTarge
 	t := textTable{{"SOURCE", "TIME", "REVISION"}}
 	for _, schedule := range schedules {
 		if c := schedule.Status.Changes; c != nil && c.From != nil && c.Until != nil {
-			t.addRow("--schedule="+schedule.Name, c.From.UTC().Format(time.RFC3339)+" to "+c.Until.UTC().Format(time.RFC3339), fmt.Sprint("up to ", c.Revision))
+			t.addRow("--schedule="+schedule.Name,
+				c.From.UTC().Format(time.RFC3339)+" to "+c.Until.UTC().Format(time.RFC3339), fmt.Sprint("up to ", c.Revision))
 		}
 	}
 	for _, b := range (&advice.ObservedCluster{Backups: backups}).CompleteBackups() {
 		createdAt := b.Status.Manifest.CreatedAt.Time
-		t.addRow("--backup="+b.Name, fmt.Sprintf("%s (%s)", createdAt.UTC().Format(time.RFC3339), formatRelativeTime(createdAt)), fmt.Sprint(b.Status.Manifest.Revision))
+		t.addRow("--backup="+b.Name, fmt.Sprintf("%s (%s)", createdAt.UTC().Format(time.RFC3339), formatRelativeTime(createdAt)),
+			fmt.Sprint(b.Status.Manifest.Revision))
 	}
 	if len(t) == 1 {
 		return fmt.Errorf("%s has no complete backup in namespace %s; select another backup with --backup, or create a "+

@@ -19,14 +19,15 @@ import (
 const maxPrintedFindings = 5
 
 func (s *cliSession) newStatusCommand() *cobra.Command {
-	return s.newSubcommand("status", "Show the health of a cluster and the recommended next step", func(ctx context.Context, name string) error {
-		f, err := s.observeCluster(ctx, name)
-		if err != nil {
-			return err
-		}
-		s.observeKeyspaceAlarms(ctx, f)
-		return s.printStatus(s.Out, f)
-	})
+	return s.newSubcommand("status", "Show the health of a cluster and the recommended next step",
+		func(ctx context.Context, name string) error {
+			f, err := s.observeCluster(ctx, name)
+			if err != nil {
+				return err
+			}
+			s.observeKeyspaceAlarms(ctx, f)
+			return s.printStatus(s.Out, f)
+		})
 }
 
 func (s *cliSession) printStatus(out io.Writer, f *advice.ObservedCluster) error {
@@ -43,7 +44,8 @@ func (s *cliSession) printStatus(out io.Writer, f *advice.ObservedCluster) error
 
 func buildStatusSummaryTable(f *advice.ObservedCluster) (t textTable) {
 	c := f.Cluster
-	t.addRow("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "unknown")))
+	t.addRow("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine,
+		cmp.Or(c.Status.Version, "unknown")))
 	t.addRow("State", describeClusterState(f))
 	if upgrade := f.Condition(v1alpha1.ConditionUpgradeFinished); upgrade.Status == metav1.ConditionFalse {
 		t.addRow("Upgrade", "not finished: "+upgrade.Message)

@@ -33,28 +33,30 @@ var supportBundleCommands = []struct {
 
 func (s *cliSession) newSupportBundleCommand() *cobra.Command {
 	var file string
-	cmd := s.newSubcommand("support-bundle", "Collect diagnostics into a zip file, without Secrets, keys or values", func(ctx context.Context, name string) error {
-		f, err := s.observeCluster(ctx, name)
-		if err != nil {
-			return err
-		}
-		file := cmp.Or(file, fmt.Sprintf("metastore-%s-%s.zip", f.Cluster.Name, time.Now().UTC().Format("20060102-150405")))
-		out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		if err != nil {
-			return fmt.Errorf("%w; choose another file with --output", err)
-		}
-		b := bundle.New(out)
-		s.fillSupportBundle(ctx, b, f)
-		if err := errors.Join(ctx.Err(), b.Close(), out.Close()); err != nil {
-			return errors.Join(fmt.Errorf("write %s: %w", file, err), os.Remove(file))
-		}
-		if n := b.MissingItemCount(); n > 0 {
-			s.logf("%d items could not be collected. See %s in the bundle for the reasons.", n, bundle.MissingItemsFileName)
-		}
-		return printResult(s.Out, "Wrote the support bundle to %s.", file)
-	})
+	cmd := s.newSubcommand("support-bundle", "Collect diagnostics into a zip file, without Secrets, keys or values",
+		func(ctx context.Context, name string) error {
+			f, err := s.observeCluster(ctx, name)
+			if err != nil {
+				return err
+			}
+			file := cmp.Or(file, fmt.Sprintf("metastore-%s-%s.zip", f.Cluster.Name, time.Now().UTC().Format("20060102-150405")))
+			out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+			if err != nil {
+				return fmt.Errorf("%w; choose another file with --output", err)
+			}
+			b := bundle.New(out)
+			s.fillSupportBundle(ctx, b, f)
+			if err := errors.Join(ctx.Err(), b.Close(), out.Close()); err != nil {
+				return errors.Join(fmt.Errorf("write %s: %w", file, err), os.Remove(file))
+			}
+			if n := b.MissingItemCount(); n > 0 {
+				s.logf("%d items could not be collected. See %s in the bundle for the reasons.", n, bundle.MissingItemsFileName)
+			}
+			return printResult(s.Out, "Wrote the support bundle to %s.", file)
+		})
 	cmd.Long = bundleLongHelp
-	cmd.Flags().StringVarP(&file, "output", "o", "", "Output file, which must not exist (default: named after the cluster and the current time).")
+	cmd.Flags().StringVarP(&file, "output", "o", "",
+		"Output file, which must not exist (default: named after the cluster and the current time).")
 	return cmd
 }
 

@@ -64,7 +64,8 @@ func (s *cliSession) waitForCondition(ctx context.Context, w waitFlags, a waitTa
 	for {
 		conditions, err := a.readConditions(ctx)
 		message := advice.FindCondition(conditions, v1alpha1.ConditionReady).Message
-		failed, stalled := advice.FindCondition(conditions, v1alpha1.ConditionFailed), advice.FindCondition(conditions, v1alpha1.ConditionStalled)
+		failed, stalled := advice.FindCondition(conditions, v1alpha1.ConditionFailed), advice.FindCondition(conditions,
+			v1alpha1.ConditionStalled)
 		switch {
 		case advice.FindCondition(conditions, a.conditionType).Status == metav1.ConditionTrue:
 			return nil
@@ -82,7 +83,8 @@ func (s *cliSession) waitForCondition(ctx context.Context, w waitFlags, a waitTa
 		if stalled.Status != metav1.ConditionTrue {
 			lastUnstalledAt = time.Now()
 		} else if time.Since(lastUnstalledAt) > stalledConditionTimeout {
-			return fmt.Errorf("%s is stalled, and will continue once you fix this: %s; see: %s", a.displayName, stalled.Message, a.inspectCommand)
+			return fmt.Errorf("%s is stalled, and will continue once you fix this: %s; see: %s", a.displayName,
+				stalled.Message, a.inspectCommand)
 		}
 		if message != lastMessage || time.Since(lastPrintedAt) > progressRepeatInterval {
 			s.logf("%6s  %s", time.Since(start).Round(time.Second), message)
@@ -107,7 +109,8 @@ func conditionsIfGenerationObserved(all []metav1.Condition, generation int64) []
 // waitForCluster waits until a cluster is Ready.
 func (s *cliSession) waitForCluster(ctx context.Context, w waitFlags, name string) error {
 	err := s.waitForCondition(ctx, w, waitTarget{
-		displayName: "cluster " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "metastore", "status", name), conditionType: v1alpha1.ConditionReady,
+		displayName: "cluster " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "metastore", "status", name),
+		conditionType: v1alpha1.ConditionReady,
 		readConditions: func(ctx context.Context) ([]metav1.Condition, error) {
 			c, err := kubeapi.Clusters.Get(ctx, s.kubeClient, s.namespace, name)
 			if err != nil {

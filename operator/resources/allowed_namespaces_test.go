@@ -26,7 +26,10 @@ func TestAllowsNamespace(t *testing.T) {
 		{name: "Same", spec: allow(v1alpha1.NamespacesSame, nil), own: true},
 		{name: "All", spec: allow(v1alpha1.NamespacesAll, nil), own: true, tenant: true, other: true},
 		{name: "Selector", spec: allow(v1alpha1.NamespacesSelector, tenants), tenant: true},
-		{name: "an empty selector", spec: allow(v1alpha1.NamespacesSelector, &metav1.LabelSelector{}), own: true, tenant: true, other: true},
+		{
+			name: "an empty selector", spec: allow(v1alpha1.NamespacesSelector, &metav1.LabelSelector{}), own: true,
+			tenant: true, other: true,
+		},
 		{name: "Selector without a selector", spec: allow(v1alpha1.NamespacesSelector, nil)},
 		{name: "a broken selector", spec: allow(v1alpha1.NamespacesSelector, broken)},
 	} {
@@ -38,9 +41,11 @@ func TestAllowsNamespace(t *testing.T) {
 			labels map[string]string
 			want   bool
 		}{
-			{"apps", nil, tc.own}, {"blue", map[string]string{"tenant": "yes"}, tc.tenant}, {"other", map[string]string{"tenant": "no"}, tc.other},
+			{"apps", nil, tc.own}, {"blue", map[string]string{"tenant": "yes"}, tc.tenant},
+			{"other", map[string]string{"tenant": "no"}, tc.other},
 		} {
-			if got := resources.AllowsNamespace(cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: n.labels}}); got != n.want {
+			if got := resources.AllowsNamespace(cluster,
+				&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: n.labels}}); got != n.want {
 				t.Errorf("%s: the cluster in apps admits %s: %v", tc.name, n.name, got)
 			}
 		}

@@ -28,7 +28,8 @@ func ResolveNodeArchitectures(configured, current []string, user *v1alpha1.PodTe
 		return configured
 	case len(current) > 0:
 		return current
-	case user != nil && user.Spec != nil && (len(user.Spec.NodeSelector) > 0 || user.Spec.Affinity != nil && user.Spec.Affinity.NodeAffinity != nil):
+	case user != nil && user.Spec != nil &&
+		(len(user.Spec.NodeSelector) > 0 || user.Spec.Affinity != nil && user.Spec.Affinity.NodeAffinity != nil):
 		return nil
 	}
 	return []string{runtime.GOARCH}
@@ -99,10 +100,14 @@ func hasArchitectureSelector(user v1alpha1.PodSpecOverlay) bool {
 	if _, ok := user.NodeSelector[corev1.LabelArchStable]; ok {
 		return true
 	}
-	if user.Affinity == nil || user.Affinity.NodeAffinity == nil || user.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
+	if user.Affinity == nil || user.Affinity.NodeAffinity == nil ||
+		user.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		return false
 	}
-	return slices.ContainsFunc(user.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms, func(t corev1.NodeSelectorTerm) bool {
-		return slices.ContainsFunc(t.MatchExpressions, func(r corev1.NodeSelectorRequirement) bool { return r.Key == corev1.LabelArchStable })
-	})
+	return slices.ContainsFunc(user.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms,
+		func(t corev1.NodeSelectorTerm) bool {
+			return slices.ContainsFunc(t.MatchExpressions, func(r corev1.NodeSelectorRequirement) bool {
+				return r.Key == corev1.LabelArchStable
+			})
+		})
 }

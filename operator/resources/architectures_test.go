@@ -52,7 +52,9 @@ func label(key string) corev1.NodeSelectorTerm {
 }
 
 func TestPodsRequireSupportedArchitectures(t *testing.T) {
-	byName := corev1.NodeSelectorTerm{MatchFields: []corev1.NodeSelectorRequirement{{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}}}}
+	byName := corev1.NodeSelectorTerm{
+		MatchFields: []corev1.NodeSelectorRequirement{{Key: "metadata.name", Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}}},
+	}
 	for _, c := range []struct {
 		name string
 		user v1alpha1.PodSpecOverlay
@@ -68,7 +70,10 @@ func TestPodsRequireSupportedArchitectures(t *testing.T) {
 			[][]string{{"disk", corev1.LabelArchStable}, {corev1.LabelArchStable}, nil},
 		},
 		{"its own architecture", v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{corev1.LabelArchStable: "arm64"}}, nil},
-		{"its own architectures", v1alpha1.PodSpecOverlay{Affinity: requires(label(corev1.LabelArchStable))}, [][]string{{corev1.LabelArchStable}}},
+		{
+			"its own architectures", v1alpha1.PodSpecOverlay{Affinity: requires(label(corev1.LabelArchStable))},
+			[][]string{{corev1.LabelArchStable}},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cluster := one()
@@ -83,7 +88,8 @@ func TestPodsRequireSupportedArchitectures(t *testing.T) {
 					t.Errorf("%s: nodes need %v, want %v", purpose, keys, c.want)
 				}
 			}
-			if a := c.user.Affinity; a != nil && a.NodeAffinity != nil && len(a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions) != 1 {
+			if a := c.user.Affinity; a != nil && a.NodeAffinity != nil &&
+				len(a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions) != 1 {
 				t.Error("the spec itself was changed")
 			}
 		})
@@ -93,7 +99,8 @@ func TestPodsRequireSupportedArchitectures(t *testing.T) {
 func TestBackupsRequireSupportedArchitectures(t *testing.T) {
 	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{BackupSettings: v1alpha1.BackupSettings{Destination: toVolume()}}}
 	for _, job := range []*corev1.PodSpec{
-		&NewBackupJob(b, full(), "image", OperatorAssignsUIDs, []string{"arm64"}, MemberConnection{}, 60).Spec.Template.Spec, &NewBackupDeletionJob(b, nil, "image", OperatorAssignsUIDs, []string{"arm64"}, false).Spec.Template.Spec,
+		&NewBackupJob(b, full(), "image", OperatorAssignsUIDs, []string{"arm64"}, MemberConnection{}, 60).Spec.Template.Spec,
+		&NewBackupDeletionJob(b, nil, "image", OperatorAssignsUIDs, []string{"arm64"}, false).Spec.Template.Spec,
 	} {
 		if keys := requiredKeys(job.Affinity); len(keys) != 1 || !slices.Equal(keys[0], []string{corev1.LabelArchStable}) {
 			t.Errorf("%v: nodes need %v", job.Containers[0].Args, keys)

@@ -71,7 +71,8 @@ func ArchiverLabels(schedule string) map[string]string {
 // destination.
 func ArchivePath(s *v1alpha1.MetaStoreBackupSchedule) string {
 	t := &s.Spec.Template.Spec
-	return PathInDestination(t.Destination, fmt.Sprintf("%s/%s/%s/%.8s", s.Namespace, backupSourceName(t), ArchiverDeploymentName(s.Name), s.UID))
+	return PathInDestination(t.Destination,
+		fmt.Sprintf("%s/%s/%s/%.8s", s.Namespace, backupSourceName(t), ArchiverDeploymentName(s.Name), s.UID))
 }
 
 // ArchiveURL returns the URL of a schedule's change archive.
@@ -87,8 +88,9 @@ func (a ArchiverBuilder) Deployment() *appsv1.Deployment {
 	j := a.toJobBuilder()
 	pod := corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{
-			Labels:      mergeMaps(j.podMetadata().Labels, labels),
-			Annotations: mergeMaps(j.podMetadata().Annotations, map[string]string{AnnotationArchiveURL: ArchiveURL(s), AnnotationConfigHash: a.SecretsHash}),
+			Labels: mergeMaps(j.podMetadata().Labels, labels),
+			Annotations: mergeMaps(j.podMetadata().Annotations,
+				map[string]string{AnnotationArchiveURL: ArchiveURL(s), AnnotationConfigHash: a.SecretsHash}),
 		},
 		Spec: longRunningPodSpec(j),
 	}
@@ -125,14 +127,16 @@ func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 	overrideInt32(&everySeconds, changes.EverySeconds)
 	overrideInt32(&keepDays, changes.KeepDays)
 	options := PodFragment{Args: []string{
-		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds), fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverStatusPort),
+		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds),
+		fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverStatusPort),
 	}}
 	members := a.MemberConnection
 	members.ClusterID = "" // leave the cluster ID unset, so that archiving continues when a restore changes the ID
 	j := JobBuilder{
 		Image: a.Image, UIDPolicy: a.UIDPolicy, NodeArchitectures: a.NodeArchitectures, Resources: t.Resources,
-		Command:     []string{"backup", "follow", ArchivePath(a.Schedule)},
-		PodFragment: DestinationFragment(t.Destination, "--to", AccessWrite).Merge(members.PodFragment(t.ClusterRef.Name), options, EncryptionFragment(t.Encryption, true, false)),
+		Command: []string{"backup", "follow", ArchivePath(a.Schedule)},
+		PodFragment: DestinationFragment(t.Destination, "--to", AccessWrite).
+			Merge(members.PodFragment(t.ClusterRef.Name), options, EncryptionFragment(t.Encryption, true, false)),
 	}
 	if a.Cluster != nil {
 		j.PullPolicy, j.PodOverlay = a.Cluster.Spec.ImagePullPolicy, a.Cluster.Spec.PodTemplate
@@ -159,7 +163,9 @@ func longRunningPodSpec(j JobBuilder) corev1.PodSpec {
 
 func archiverProbe() *corev1.Probe {
 	return &corev1.Probe{
-		ProbeHandler:  corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/livez", Port: intstr.FromString(archiverPortName), Scheme: corev1.URISchemeHTTP}},
+		ProbeHandler: corev1.ProbeHandler{
+			HTTPGet: &corev1.HTTPGetAction{Path: "/livez", Port: intstr.FromString(archiverPortName), Scheme: corev1.URISchemeHTTP},
+		},
 		PeriodSeconds: 10, TimeoutSeconds: 5, FailureThreshold: 6,
 	}
 }
@@ -170,7 +176,9 @@ func withLostNodeTolerations(user []corev1.Toleration) []corev1.Toleration {
 	out, seconds := slices.Clone(user), lostNodeTolerationSeconds
 	for _, taint := range []string{corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable} {
 		if !slices.ContainsFunc(user, func(t corev1.Toleration) bool { return t.Key == taint || t.Key == "" }) {
-			out = append(out, corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: &seconds})
+			out = append(out, corev1.Toleration{
+				Key: taint, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute, TolerationSeconds: &seconds,
+			})
 		}
 	}
 	return out
@@ -195,7 +203,8 @@ func MountedDestinationPVC(pod *corev1.PodSpec) string {
 // node. On another node, a pod would wait forever for the volume. The term matches the pod's own label, so
 // the pod can still be scheduled when no other pod uses the PVC.
 func ColocateByPVC(pod *corev1.PodTemplateSpec, pvc string) {
-	label := map[string]string{labelSharedPVC: fmt.Sprintf("%.8x", sha256.Sum256([]byte(pvc)))} // the PVC name may be too long for a label value
+	// The PVC name may be too long for a label value.
+	label := map[string]string{labelSharedPVC: fmt.Sprintf("%.8x", sha256.Sum256([]byte(pvc)))}
 	pod.Labels = mergeMaps(pod.Labels, label)
 	affinity := pod.Spec.Affinity.DeepCopy()
 	if affinity == nil {
@@ -205,6 +214,8 @@ func ColocateByPVC(pod *corev1.PodTemplateSpec, pvc string) {
 		affinity.PodAffinity = &corev1.PodAffinity{}
 	}
 	terms := &affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution
-	*terms = append(*terms, corev1.PodAffinityTerm{TopologyKey: corev1.LabelHostname, LabelSelector: &metav1.LabelSelector{MatchLabels: label}})
+	*terms = append(*terms, corev1.PodAffinityTerm{
+		TopologyKey: corev1.LabelHostname, LabelSelector: &metav1.LabelSelector{MatchLabels: label},
+	})
 	pod.Spec.Affinity = affinity
 }

@@ -15,7 +15,9 @@ func TestPVCsAreProtectedFromArgoCD(t *testing.T) {
 		t.Errorf("it lacks %v", got)
 	}
 	want := map[string]string{sync: "Validate=false,Prune=false,Delete=false"}
-	if got := MissingArgoCDAnnotations(map[string]string{sync: "Validate=false, Prune=false", compare: "IgnoreExtraneous"}); !maps.Equal(got, want) {
+	if got := MissingArgoCDAnnotations(map[string]string{
+		sync: "Validate=false, Prune=false", compare: "IgnoreExtraneous",
+	}); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -54,7 +54,8 @@ func (m MemberConnection) PodFragment(cluster string) PodFragment {
 	}
 	if m.AuthEnabled {
 		parts.Args = append(parts.Args, "--user=root")
-		parts.Env = append(parts.Env, envVarFromSecret("METASTORE_PASSWORD", RootPasswordSecretName(cluster), corev1.BasicAuthPasswordKey, false))
+		parts.Env = append(parts.Env,
+			envVarFromSecret("METASTORE_PASSWORD", RootPasswordSecretName(cluster), corev1.BasicAuthPasswordKey, false))
 	}
 	if m.CASecretName != "" {
 		parts = parts.Merge(m.tlsFragment())
@@ -140,7 +141,10 @@ func BackupDeletionJobName(backup string) string { return JobName(backup, "delet
 
 // NewBackupJob builds the Job that takes a backup. cluster is nil for a keyspace, whose cluster may be in
 // another namespace. deadlineSeconds is the time remaining until the backup's deadline.
-func NewBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, m MemberConnection, deadlineSeconds int64) *batchv1.Job {
+func NewBackupJob(
+	b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy,
+	architectures []string, m MemberConnection, deadlineSeconds int64,
+) *batchv1.Job {
 	s := b.Spec.BackupSettings
 	test := s.Verify == v1alpha1.VerifyRestoreTest
 	options := PodFragment{Args: []string{compressionArg(s.Compression), "--verify=checksum", "--scratch=" + scratchMountPath}}
@@ -149,7 +153,8 @@ func NewBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluste
 	}
 	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
 	j.Name, j.Command = BackupJobName(b.Name), []string{"backup", "take", BackupArtifactPath(b)}
-	j.PodFragment = DestinationFragment(s.Destination, "--to", AccessWrite).Merge(m.PodFragment(b.Spec.ClusterRef.Name), options, EncryptionFragment(s.Encryption, true, test))
+	j.PodFragment = DestinationFragment(s.Destination, "--to", AccessWrite).
+		Merge(m.PodFragment(b.Spec.ClusterRef.Name), options, EncryptionFragment(s.Encryption, true, test))
 	j.Resources, j.DeadlineSeconds, j.BackoffLimit = s.Resources, deadlineSeconds, defaultBackupBackoffLimit
 	if s.BackoffLimit != nil {
 		j.BackoffLimit = *s.BackoffLimit
@@ -161,7 +166,10 @@ func NewBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluste
 // if the MetaStoreCluster no longer exists. If other backups could use the same path, the Job first checks
 // that the artifact came from this cluster. If incompleteOnly is true, the Job deletes only the partial files
 // of an unfinished backup.
-func NewBackupDeletionJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, incompleteOnly bool) *batchv1.Job {
+func NewBackupDeletionJob(
+	b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy,
+	architectures []string, incompleteOnly bool,
+) *batchv1.Job {
 	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
 	j.Name, j.Command = BackupDeletionJobName(b.Name), []string{"backup", "delete", BackupArtifactPath(b)}
 	j.PodFragment = DestinationFragment(b.Spec.Destination, "--from", AccessWrite)
@@ -199,10 +207,13 @@ func BackupImage(cluster *v1alpha1.MetaStoreCluster, serverImage string) string 
 	return cmp.Or(cluster.Status.Image, MemberImage(&cluster.Spec, serverImage))
 }
 
-func newBackupJobBuilder(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string) JobBuilder {
+func newBackupJobBuilder(
+	b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string,
+) JobBuilder {
 	yes := true
 	j := JobBuilder{
-		Namespace: b.Namespace, InstanceLabel: backupInstanceLabel(b.Namespace, &b.Spec), ComponentLabel: ComponentBackup, Image: image, UIDPolicy: uidPolicy, NodeArchitectures: architectures,
+		Namespace: b.Namespace, InstanceLabel: backupInstanceLabel(b.Namespace, &b.Spec),
+		ComponentLabel: ComponentBackup, Image: image, UIDPolicy: uidPolicy, NodeArchitectures: architectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreBackup,
 			Name: b.Name, UID: b.UID, Controller: &yes, BlockOwnerDeletion: &yes,

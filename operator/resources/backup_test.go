@@ -21,7 +21,8 @@ func backupOf(cluster, name string, settings v1alpha1.BackupSettings) *v1alpha1.
 
 func toVolume() v1alpha1.BackupDestination {
 	return v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{
-		ClaimName: "backups", SubPath: "store/daily", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("5Gi"), StorageClassName: ptr("slow")},
+		ClaimName: "backups", SubPath: "store/daily",
+		Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("5Gi"), StorageClassName: ptr("slow")},
 	}}
 }
 
@@ -34,20 +35,28 @@ func toBucket() v1alpha1.BackupDestination {
 
 func TestGoldenBackup(t *testing.T) {
 	const image = "registry.test/metastore:1"
-	plain := backupOf("one", "plain", v1alpha1.BackupSettings{Destination: v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: "backups"}}})
+	plain := backupOf("one", "plain",
+		v1alpha1.BackupSettings{Destination: v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: "backups"}}})
 	encrypted := backupOf("full", "encrypted", v1alpha1.BackupSettings{
 		Destination: toVolume(), Compression: v1alpha1.BackupCompressionNone, Verify: v1alpha1.VerifyRestoreTest,
 		Encryption:   &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}},
-		BackoffLimit: ptr[int32](0), Resources: &v1alpha1.MemberResources{Limits: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("500Mi")}},
+		BackoffLimit: ptr[int32](0),
+		Resources:    &v1alpha1.MemberResources{Limits: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("500Mi")}},
 	})
 	remote := backupOf("secure", "remote", v1alpha1.BackupSettings{
 		Destination: toBucket(), Encryption: &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}},
 	})
 	golden(t, "backup.yaml",
-		NewBackupJob(plain, one(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"http://one-0.one-peers.apps.svc:2379"}}, 3600),
-		NewBackupJob(encrypted, full(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecretName: "full-tls", AuthEnabled: true, ClusterID: "c1"}, 600),
-		NewBackupJob(remote, secure(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecretName: "secure-tls", ClientCertSecretName: "secure-client-tls"}, 60),
-		NewBackupDeletionJob(encrypted, full(), image, OperatorAssignsUIDs, nil, false), NewBackupDeletionJob(remote, nil, image, OperatorAssignsUIDs, nil, false),
+		NewBackupJob(plain, one(), image, OperatorAssignsUIDs, nil,
+			MemberConnection{Endpoints: []string{"http://one-0.one-peers.apps.svc:2379"}}, 3600),
+		NewBackupJob(encrypted, full(), image, OperatorAssignsUIDs, nil, MemberConnection{
+			Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecretName: "full-tls", AuthEnabled: true, ClusterID: "c1",
+		}, 600),
+		NewBackupJob(remote, secure(), image, OperatorAssignsUIDs, nil, MemberConnection{
+			Endpoints: []string{"https://a:2379"}, CASecretName: "secure-tls", ClientCertSecretName: "secure-client-tls",
+		}, 60),
+		NewBackupDeletionJob(encrypted, full(), image, OperatorAssignsUIDs, nil, false),
+		NewBackupDeletionJob(remote, nil, image, OperatorAssignsUIDs, nil, false),
 		NewDestinationPVC("apps", encrypted.Spec.Destination.PVC))
 }
 
@@ -74,19 +83,23 @@ func TestBackupOfKeyspace(t *testing.T) {
 	k.Spec.ClusterRef, k.Spec.KeyspaceRef = v1alpha1.ClusterRef{}, &v1alpha1.KeyspaceRef{Name: "one"}
 	other := k.DeepCopy()
 	other.Spec.KeyspaceRef.Name = "two"
-	if SameBackupSource(&cluster.Spec, &k.Spec) || SameBackupSource(&k.Spec, &other.Spec) || !SameBackupSource(&k.Spec, &k.DeepCopy().Spec) {
+	if SameBackupSource(&cluster.Spec, &k.Spec) || SameBackupSource(&k.Spec, &other.Spec) ||
+		!SameBackupSource(&k.Spec, &k.DeepCopy().Spec) {
 		t.Error("backups of a cluster and of keyspaces are mixed up")
 	}
 	if got := BackupArtifactPath(k); got != "apps/one/b/5d0a7c1e" {
 		t.Errorf("got %s", got)
 	}
 	j := NewBackupJob(k, nil, "image", OperatorAssignsUIDs, nil, MemberConnection{
-		Endpoints: []string{"https://one.test:2379"}, CASecretName: "one-keyspace", CACertDataKey: "ca.crt", ClientCertSecretName: "one-keyspace",
+		Endpoints: []string{"https://one.test:2379"}, CASecretName: "one-keyspace", CACertDataKey: "ca.crt",
+		ClientCertSecretName: "one-keyspace",
 	}, 60)
-	if args := strings.Join(j.Spec.Template.Spec.Containers[0].Args, " "); !strings.Contains(args, "--cacert=/etc/metastore/members/ca.crt") {
+	if args := strings.Join(j.Spec.Template.Spec.Containers[0].Args, " "); !strings.Contains(args,
+		"--cacert=/etc/metastore/members/ca.crt") {
 		t.Errorf("the Job runs %s", args)
 	}
-	if ofCluster := NewBackupJob(cluster, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60); ofCluster.Labels["app.kubernetes.io/instance"] == j.Labels["app.kubernetes.io/instance"] {
+	if ofCluster := NewBackupJob(cluster, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{},
+		60); ofCluster.Labels["app.kubernetes.io/instance"] == j.Labels["app.kubernetes.io/instance"] {
 		t.Errorf("both Jobs have the labels %v", j.Labels)
 	}
 }
@@ -95,7 +108,8 @@ func TestBackupOfKeyspace(t *testing.T) {
 // Job.
 func TestArtifactPathsAreStable(t *testing.T) {
 	b := backupOf("one", "b", v1alpha1.BackupSettings{Destination: toBucket()})
-	if got, want := ArtifactPathFromJob(NewBackupJob(b, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60)), BackupArtifactPath(b); got != want {
+	if got, want := ArtifactPathFromJob(NewBackupJob(b, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60)),
+		BackupArtifactPath(b); got != want {
 		t.Errorf("the Job takes %s, want %s", got, want)
 	}
 	deletion := func() string {
@@ -131,7 +145,9 @@ func TestJobNamesFitAndDiffer(t *testing.T) {
 func TestDerivedNamesAreValidWhereverTheOwnerHasADot(t *testing.T) {
 	for dot := 1; dot < 99; dot++ {
 		owner := strings.Repeat("a", dot) + "." + strings.Repeat("b", 99-dot)
-		for _, name := range []string{BackupJobName(owner), BackupDeletionJobName(owner), RestoreJobName(owner, "verify"), KeyspaceName("apps", owner)} {
+		for _, name := range []string{
+			BackupJobName(owner), BackupDeletionJobName(owner), RestoreJobName(owner, "verify"), KeyspaceName("apps", owner),
+		} {
 			if errs := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(name)...); len(errs) > 0 {
 				t.Errorf("%s, derived from %s: %v", name, owner, errs)
 			}

@@ -19,7 +19,9 @@ func CertManagerCertificateName(cluster, purpose string) string {
 }
 
 // CertManagerCertificate builds a cert-manager Certificate. A client-only certificate needs no DNS names.
-func (b Builder) CertManagerCertificate(purpose, commonName string, names []string, server, client bool, issuer v1alpha1.CertManagerIssuer) *unstructured.Unstructured {
+func (b Builder) CertManagerCertificate(
+	purpose, commonName string, names []string, server, client bool, issuer v1alpha1.CertManagerIssuer,
+) *unstructured.Unstructured {
 	usages := []any{"digital signature"}
 	if server {
 		usages = append(usages, "server auth")

@@ -68,7 +68,9 @@ func DestinationFragment(d v1alpha1.BackupDestination, flag string, access Desti
 			UsesSharedPVC: true,
 			Args:          []string{flag + "=" + backupMountPath},
 			Volumes: []corev1.Volume{{Name: backupVolumeName, VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: d.PVC.ClaimName, ReadOnly: access == AccessReadOnlyVolume},
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{
+					ClaimName: d.PVC.ClaimName, ReadOnly: access == AccessReadOnlyVolume,
+				},
 			}}},
 			VolumeMounts: []corev1.VolumeMount{{Name: backupVolumeName, MountPath: backupMountPath, ReadOnly: access != AccessWrite}},
 		}

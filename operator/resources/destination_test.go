@@ -32,9 +32,12 @@ func TestObjectStoreOptions(t *testing.T) {
 
 	const url = "http://proxy.example.org:3128"
 	for proxy, want := range map[*v1alpha1.ObjectStoreProxy][]corev1.EnvVar{
-		{URL: url, NoProxy: "10.0.0.0/8"}: {{Name: "HTTP_PROXY", Value: url}, {Name: "HTTPS_PROXY", Value: url}, {Name: "NO_PROXY", Value: ".svc,10.0.0.0/8"}},
+		{URL: url, NoProxy: "10.0.0.0/8"}: {
+			{Name: "HTTP_PROXY", Value: url}, {Name: "HTTPS_PROXY", Value: url}, {Name: "NO_PROXY", Value: ".svc,10.0.0.0/8"},
+		},
 		{URLSecretRef: &v1alpha1.SecretRef{Name: "proxy"}}: {
-			envVarFromSecret("HTTP_PROXY", "proxy", "proxy-url", false), envVarFromSecret("HTTPS_PROXY", "proxy", "proxy-url", false), {Name: "NO_PROXY", Value: ".svc"},
+			envVarFromSecret("HTTP_PROXY", "proxy", "proxy-url", false),
+			envVarFromSecret("HTTPS_PROXY", "proxy", "proxy-url", false), {Name: "NO_PROXY", Value: ".svc"},
 		},
 	} {
 		s.Proxy = proxy

@@ -76,11 +76,19 @@ func full() *v1alpha1.MetaStoreCluster {
 			Spec: &v1alpha1.PodSpecOverlay{
 				NodeSelector: map[string]string{"disk": "ssd"},
 				Tolerations:  []corev1.Toleration{{Key: "dedicated", Operator: corev1.TolerationOpExists}},
-				Affinity: &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
-					NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "arch", Operator: corev1.NodeSelectorOpExists}}}},
-				}}},
-				TopologySpreadConstraints: &[]corev1.TopologySpreadConstraint{{MaxSkew: 1, TopologyKey: "rack", WhenUnsatisfiable: corev1.DoNotSchedule}},
-				PriorityClassName:         "high", ServiceAccountName: "store", ImagePullSecrets: []corev1.LocalObjectReference{{Name: "mirror"}},
+				Affinity: &corev1.Affinity{
+					NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
+						NodeSelectorTerms: []corev1.NodeSelectorTerm{
+							{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "arch", Operator: corev1.NodeSelectorOpExists}}},
+						},
+					}},
+				},
+				TopologySpreadConstraints: &[]corev1.TopologySpreadConstraint{
+					{MaxSkew: 1, TopologyKey: "rack", WhenUnsatisfiable: corev1.DoNotSchedule},
+				},
+				PriorityClassName:             "high",
+				ServiceAccountName:            "store",
+				ImagePullSecrets:              []corev1.LocalObjectReference{{Name: "mirror"}},
 				TerminationGracePeriodSeconds: ptr[int64](60),
 				SecurityContext: &v1alpha1.PodSecurityOverlay{
 					RunAsUser: ptr[int64](1001), RunAsGroup: ptr[int64](1002), FSGroup: ptr[int64](1003),
@@ -88,9 +96,15 @@ func full() *v1alpha1.MetaStoreCluster {
 				},
 			},
 			Probes: &v1alpha1.ProbesOverlay{
-				Startup:   &v1alpha1.ProbeTiming{PeriodSeconds: ptr[int32](2), TimeoutSeconds: ptr[int32](6), FailureThreshold: ptr[int32](7200)},
-				Liveness:  &v1alpha1.ProbeTiming{PeriodSeconds: ptr[int32](30), TimeoutSeconds: ptr[int32](10), FailureThreshold: ptr[int32](8)},
-				Readiness: &v1alpha1.ProbeTiming{PeriodSeconds: ptr[int32](3), TimeoutSeconds: ptr[int32](4), FailureThreshold: ptr[int32](5)},
+				Startup: &v1alpha1.ProbeTiming{
+					PeriodSeconds: ptr[int32](2), TimeoutSeconds: ptr[int32](6), FailureThreshold: ptr[int32](7200),
+				},
+				Liveness: &v1alpha1.ProbeTiming{
+					PeriodSeconds: ptr[int32](30), TimeoutSeconds: ptr[int32](10), FailureThreshold: ptr[int32](8),
+				},
+				Readiness: &v1alpha1.ProbeTiming{
+					PeriodSeconds: ptr[int32](3), TimeoutSeconds: ptr[int32](4), FailureThreshold: ptr[int32](5),
+				},
 			},
 		},
 	})
@@ -128,14 +142,18 @@ func TestGoldenAdministrators(t *testing.T) {
 	b := builder(t, c).WithTLSModes(v1alpha1.TLSModes{Client: v1alpha1.TLSRequired, Peer: v1alpha1.TLSRequired})
 	backup := backupOf("tenants", "b", v1alpha1.BackupSettings{Destination: toBucket()})
 	golden(t, "administrators.yaml", b.ConfigMap([]MemberConfig{{Ordinal: 0, PeerOrdinals: []int{0}, TLSPeerOrdinals: []int{0}}}),
-		NewBackupJob(backup, c, "registry.test/metastore:1", OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecretName: "tenants-tls", ClientCertSecretName: "tenants-client-tls", UseAdminCert: true}, 60))
+		NewBackupJob(backup, c, "registry.test/metastore:1", OperatorAssignsUIDs, nil, MemberConnection{
+			Endpoints: []string{"https://a:2379"}, CASecretName: "tenants-tls",
+			ClientCertSecretName: "tenants-client-tls", UseAdminCert: true,
+		}, 60))
 }
 
 func TestTLSModesRoundTrip(t *testing.T) {
 	for _, client := range []v1alpha1.TLSMode{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive, v1alpha1.TLSRequired} {
 		for _, peer := range []v1alpha1.TLSMode{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive, v1alpha1.TLSRequired} {
 			modes := v1alpha1.TLSModes{Client: client, Peer: peer}
-			if got := TLSModesFromAnnotations(builder(t, one()).WithTLSModes(modes).StatefulSet(1).Spec.Template.Annotations); got != modes {
+			if got := TLSModesFromAnnotations(builder(t, one()).WithTLSModes(modes).StatefulSet(1).
+				Spec.Template.Annotations); got != modes {
 				t.Errorf("%v reads back as %v", modes, got)
 			}
 		}

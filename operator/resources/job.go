@@ -144,13 +144,14 @@ func (j JobBuilder) podSpec() corev1.PodSpec {
 func (j JobBuilder) container() corev1.Container {
 	args := append(append([]string(nil), j.Command...), j.PodFragment.Args...)
 	c := corev1.Container{
-		Name:                     MemberContainerName,
-		Image:                    j.Image,
-		ImagePullPolicy:          j.PullPolicy,
-		Command:                  []string{"/metastore"},
-		Args:                     append(args, "--result-file="+jobResultFilePath),
-		Env:                      append([]corev1.EnvVar{{Name: "TMPDIR", Value: scratchMountPath}}, j.PodFragment.Env...),
-		VolumeMounts:             append([]corev1.VolumeMount{{Name: scratchVolumeName, MountPath: scratchMountPath}}, j.PodFragment.VolumeMounts...),
+		Name:            MemberContainerName,
+		Image:           j.Image,
+		ImagePullPolicy: j.PullPolicy,
+		Command:         []string{"/metastore"},
+		Args:            append(args, "--result-file="+jobResultFilePath),
+		Env:             append([]corev1.EnvVar{{Name: "TMPDIR", Value: scratchMountPath}}, j.PodFragment.Env...),
+		VolumeMounts: append([]corev1.VolumeMount{{Name: scratchVolumeName, MountPath: scratchMountPath}},
+			j.PodFragment.VolumeMounts...),
 		SecurityContext:          containerSecurityContext(),
 		TerminationMessagePath:   jobResultFilePath,
 		TerminationMessagePolicy: corev1.TerminationMessageReadFile,

@@ -43,5 +43,6 @@ func keyspaceConnectionFragment(secret *corev1.Secret) PodFragment {
 	if len(secret.Data[corev1.TLSCertKey]) > 0 { // client TLS is enabled
 		m.CASecretName, m.CACertDataKey, m.ClientCertSecretName = secret.Name, KeyspaceSecretCABundleKey, secret.Name
 	}
-	return m.PodFragment("").Merge(PodFragment{Env: []corev1.EnvVar{envVarFromSecret(keyspaceEndpointEnvVar, secret.Name, KeyspaceSecretEndpointKey, false)}})
+	return m.PodFragment("").
+		Merge(PodFragment{Env: []corev1.EnvVar{envVarFromSecret(keyspaceEndpointEnvVar, secret.Name, KeyspaceSecretEndpointKey, false)}})
 }

@@ -51,7 +51,9 @@ func (b Builder) KeyspaceEndpointSlices(existing []discoveryv1.EndpointSlice, ke
 	return out
 }
 
-func (b Builder) keyspaceEndpointSlice(name string, family discoveryv1.AddressType, keyspaces []string, address string) *discoveryv1.EndpointSlice {
+func (b Builder) keyspaceEndpointSlice(
+	name string, family discoveryv1.AddressType, keyspaces []string, address string,
+) *discoveryv1.EndpointSlice {
 	meta := b.objectMeta(name)
 	for label, value := range KeyspaceEndpointSliceLabels(b.cluster) {
 		meta.Labels[label] = value

@@ -51,7 +51,8 @@ func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	}
 	name := KeyspacesServiceName(c.Name)
 	service := name + "." + c.Namespace
-	out := []string{service + ".svc", service + ".svc." + domain, service, name} // all forms of the Service name that a pod can resolve through its DNS search path
+	// All forms of the Service name that a pod can resolve through its DNS search path.
+	out := []string{service + ".svc", service + ".svc." + domain, service, name}
 	for _, extraDomain := range c.Spec.Keyspaces.Domains {
 		if !slices.Contains(out, extraDomain) && !domainContainsMemberDNSNames(c, extraDomain, domain) {
 			out = append(out, extraDomain)
@@ -76,7 +77,9 @@ func UnusableKeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) (out [
 
 // domainContainsMemberDNSNames reports whether any DNS name of the cluster or its members is inside extraDomain.
 func domainContainsMemberDNSNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain string) bool {
-	return slices.ContainsFunc(memberDNSNames(c, RoleClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+extraDomain) })
+	return slices.ContainsFunc(memberDNSNames(c, RoleClient, domain), func(name string) bool {
+		return strings.HasSuffix(name, "."+extraDomain)
+	})
 }
 
 // unknownHostEnvVars returns the members' settings for clients whose host name selects no keyspace. They are

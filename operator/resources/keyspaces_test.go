@@ -41,13 +41,17 @@ func TestKeyspaceDomains(t *testing.T) {
 	c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{Domains: []string{
 		"stores.example.org", "store-keyspaces.apps.svc", "kube.test", "apps.svc", "store-peers.apps.svc.kube.test",
 	}}
-	want := []string{"store-keyspaces.apps.svc", "store-keyspaces.apps.svc.kube.test", "store-keyspaces.apps", "store-keyspaces", "stores.example.org"}
+	want := []string{
+		"store-keyspaces.apps.svc", "store-keyspaces.apps.svc.kube.test", "store-keyspaces.apps", "store-keyspaces", "stores.example.org",
+	}
 	if got := resources.KeyspaceDomains(c, "kube.test"); !slices.Equal(got, want) {
 		t.Errorf("the domains are %v, want %v", got, want)
 	}
 	// These domains contain the members' DNS names, so the operator's own requests would be routed to
 	// keyspaces instead of members.
-	if got, want := resources.UnusableKeyspaceDomains(c, "kube.test"), []string{"kube.test", "apps.svc", "store-peers.apps.svc.kube.test"}; !slices.Equal(got, want) {
+	if got, want := resources.UnusableKeyspaceDomains(c, "kube.test"), []string{
+		"kube.test", "apps.svc", "store-peers.apps.svc.kube.test",
+	}; !slices.Equal(got, want) {
 		t.Errorf("the unusable domains are %v, want %v", got, want)
 	}
 	for _, domain := range want {
@@ -64,7 +68,9 @@ func TestKeyspaceDomains(t *testing.T) {
 }
 
 func TestVersionsWithoutKeyspaces(t *testing.T) {
-	for release, lacks := range map[string]bool{"0.1.0": true, "v0.1.7": true, "0.2.0-rc.1": false, "0.2.0": false, "1.0.0": false, "latest": false, "": false} {
+	for release, lacks := range map[string]bool{
+		"0.1.0": true, "v0.1.7": true, "0.2.0-rc.1": false, "0.2.0": false, "1.0.0": false, "latest": false, "": false,
+	} {
 		if got := resources.VersionPredatesKeyspaces(release); got != lacks {
 			t.Errorf("%q lacks keyspaces: %v", release, got)
 		}

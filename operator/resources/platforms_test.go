@@ -18,7 +18,9 @@ import (
 
 // allPodSpecs returns every kind of pod that the operator creates for a cluster, by name. seed is the
 // security context of a running member.
-func allPodSpecs(t *testing.T, c *v1alpha1.MetaStoreCluster, uidPolicy UIDPolicy, seed *corev1.PodSecurityContext) map[string]corev1.PodSpec {
+func allPodSpecs(
+	t *testing.T, c *v1alpha1.MetaStoreCluster, uidPolicy UIDPolicy, seed *corev1.PodSecurityContext,
+) map[string]corev1.PodSpec {
 	t.Helper()
 	b := builder(t, c).WithUIDPolicy(uidPolicy)
 	jobs := RestoreJobBuilder{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
@@ -66,7 +68,8 @@ func openShiftViolation(p corev1.PodSpec) string {
 		return "kind of volume"
 	}
 	for _, c := range p.Containers {
-		if s := c.SecurityContext; s.RunAsUser != nil || *s.AllowPrivilegeEscalation || !slices.Equal(s.Capabilities.Drop, []corev1.Capability{"ALL"}) {
+		if s := c.SecurityContext; s.RunAsUser != nil || *s.AllowPrivilegeEscalation ||
+			!slices.Equal(s.Capabilities.Drop, []corev1.Capability{"ALL"}) {
 			return "container"
 		}
 	}
@@ -98,12 +101,14 @@ func TestRunningMembersKeepTheirUIDs(t *testing.T) {
 		admitted := before.Spec.DeepCopy().SecurityContext
 		admitted.SELinuxOptions = openShift().SELinuxOptions
 		running := &corev1.Pod{Spec: corev1.PodSpec{SecurityContext: admitted}}
-		if got := builder(t, c).WithUIDPolicy(PlatformAssignsUIDs, running).StatefulSet(1).Spec.Template; !sameUserAndGroupIDs(before.Spec.SecurityContext, got.Spec.SecurityContext) {
+		if got := builder(t, c).WithUIDPolicy(PlatformAssignsUIDs, running).StatefulSet(1).
+			Spec.Template; !sameUserAndGroupIDs(before.Spec.SecurityContext, got.Spec.SecurityContext) {
 			t.Errorf("the member had %+v, and restarts with %+v", before.Spec.SecurityContext, got.Spec.SecurityContext)
 		}
 	}
 	assigned := &corev1.Pod{Spec: corev1.PodSpec{SecurityContext: openShift()}}
-	if got := builder(t, one()).WithUIDPolicy(PlatformAssignsUIDs, assigned).StatefulSet(1).Spec.Template; got.Spec.SecurityContext.RunAsUser != nil {
+	if got := builder(t, one()).WithUIDPolicy(PlatformAssignsUIDs, assigned).StatefulSet(1).
+		Spec.Template; got.Spec.SecurityContext.RunAsUser != nil {
 		t.Errorf("the member has a user of its namespace, and restarts with %d", *got.Spec.SecurityContext.RunAsUser)
 	}
 }
@@ -153,8 +158,10 @@ func TestBucketAccessWithIAMRole(t *testing.T) {
 	backup := backupOf(c.Name, "b", v1alpha1.BackupSettings{Destination: to})
 	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, j := range []*batchv1.Job{
-		NewBackupJob(backup, c, "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60), NewBackupDeletionJob(backup, c, "image", OperatorAssignsUIDs, nil, false),
-		jobs.VerifySourceJob("verify", RestoreSource{Destination: to}), jobs.RestoreVolumeJob("fill", RestoreSource{Destination: to}, RestoreVolumeOptions{}),
+		NewBackupJob(backup, c, "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60),
+		NewBackupDeletionJob(backup, c, "image", OperatorAssignsUIDs, nil, false),
+		jobs.VerifySourceJob("verify", RestoreSource{Destination: to}),
+		jobs.RestoreVolumeJob("fill", RestoreSource{Destination: to}, RestoreVolumeOptions{}),
 	} {
 		pod := j.Spec.Template.Spec
 		if pod.ServiceAccountName != "backups" {
@@ -186,7 +193,8 @@ func TestJobsShareAPVCWithSELinux(t *testing.T) {
 		t.Errorf("the spec's label is replaced by %+v", own)
 	}
 	from := RestoreSource{Destination: toVolume(), IsVolumeReadOnly: true}
-	for _, v := range (RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}).VerifySourceJob("verify", from).Spec.Template.Spec.Volumes {
+	for _, v := range (RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}).VerifySourceJob("verify",
+		from).Spec.Template.Spec.Volumes {
 		if v.Name == backupVolumeName && !v.PersistentVolumeClaim.ReadOnly {
 			t.Error("a volume that can only be read is mounted to be written to")
 		}

@@ -85,7 +85,8 @@ type Builder struct {
 // be the result of tuning.Derive for the same spec.
 func NewBuilder(cluster *v1alpha1.MetaStoreCluster, serverImage string, tuning v1alpha1.EffectiveTuning) Builder {
 	return Builder{
-		cluster: cluster.DeepCopy(), memberImage: MemberImage(&cluster.Spec, serverImage), tuning: tuning, tlsModes: withDefaultTLSModes(v1alpha1.TLSModes{}),
+		cluster: cluster.DeepCopy(), memberImage: MemberImage(&cluster.Spec, serverImage), tuning: tuning,
+		tlsModes:     withDefaultTLSModes(v1alpha1.TLSModes{}),
 		clusterToken: string(cluster.UID), tlsSecretName: MemberTLSSecretName(cluster.Name),
 	}
 }

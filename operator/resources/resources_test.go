@@ -20,7 +20,11 @@ var seed = []MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals:
 // modes are passed to the builder separately, see TestGoldenSecure, and the controller reads the certificate
 // sources. AllowsNamespace handles allowedNamespaces, and the keyspace controller handles the limits.
 // Package controller/replica applies replicaOf and allowReplicas.
-var planned = []string{".keyspaces.allowedNamespaces", ".keyspaces.allowReplicas", ".replicaOf", ".keyspaces.limits", ".keyspaces.maxGroups", ".replicas", ".storage.autoGrow", ".tls", ".auth", ".repair", ".update", ".paused", ".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap"}
+var planned = []string{
+	".keyspaces.allowedNamespaces", ".keyspaces.allowReplicas", ".replicaOf", ".keyspaces.limits",
+	".keyspaces.maxGroups", ".replicas", ".storage.autoGrow", ".tls", ".auth", ".repair", ".update", ".paused",
+	".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap",
+}
 
 // TestEveryFieldHasAnEffect changes each field of the full spec in turn, and expects the built objects to
 // change.
@@ -119,14 +123,17 @@ func TestOnlySettingsRestartMembers(t *testing.T) {
 	}
 	c := one()
 	c.Spec.Server = &v1alpha1.ServerSpec{HeartbeatIntervalMillis: ptr[int32](150)}
-	if changed := builder(t, c).StatefulSet(1).Spec.Template; changed.Annotations[AnnotationConfigHash] == before.Annotations[AnnotationConfigHash] {
+	if changed := builder(t, c).StatefulSet(1).
+		Spec.Template; changed.Annotations[AnnotationConfigHash] == before.Annotations[AnnotationConfigHash] {
 		t.Error("a setting that is read at start does not change the hash")
 	}
 }
 
 func TestMemberSettings(t *testing.T) {
 	b := builder(t, memory())
-	got := b.ConfigMap([]MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals: []int{0}}, {Ordinal: 2, PeerOrdinals: []int{0, 2}}}).Data
+	got := b.ConfigMap([]MemberConfig{
+		{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals: []int{0}}, {Ordinal: 2, PeerOrdinals: []int{0, 2}},
+	}).Data
 	for file, fragments := range map[string][]string{
 		"memory-0.yaml": {
 			"\ninitial-cluster: memory-0=http://memory-0.memory-peers.apps.svc:2380\n", "initial-cluster-state: new\n", "name: memory-0\n",
@@ -156,7 +163,8 @@ func TestSafePod(t *testing.T) {
 		pod := builder(t, c).StatefulSet(1).Spec.Template.Spec
 		p, s := pod.SecurityContext, pod.Containers[0].SecurityContext
 		switch {
-		case len(pod.Containers) != 1, *p.RunAsUser == 0, !*p.RunAsNonRoot, p.SeccompProfile.Type != corev1.SeccompProfileTypeRuntimeDefault,
+		case len(pod.Containers) != 1, *p.RunAsUser == 0, !*p.RunAsNonRoot,
+			p.SeccompProfile.Type != corev1.SeccompProfileTypeRuntimeDefault,
 			!*s.ReadOnlyRootFilesystem, *s.AllowPrivilegeEscalation, !slices.Equal(s.Capabilities.Drop, []corev1.Capability{"ALL"}),
 			*pod.AutomountServiceAccountToken, *pod.EnableServiceLinks:
 			t.Errorf("the pod of %s is not as safe as promised: %+v %+v", c.Name, p, s)
@@ -166,7 +174,9 @@ func TestSafePod(t *testing.T) {
 
 func TestSpreadingCanBeTurnedOff(t *testing.T) {
 	c := one()
-	c.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{TopologySpreadConstraints: &[]corev1.TopologySpreadConstraint{}}}
+	c.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{
+		Spec: &v1alpha1.PodSpecOverlay{TopologySpreadConstraints: &[]corev1.TopologySpreadConstraint{}},
+	}
 	if got := builder(t, c).StatefulSet(1).Spec.Template.Spec.TopologySpreadConstraints; len(got) != 0 {
 		t.Errorf("constraints are %v, want none", got)
 	}
@@ -237,13 +247,17 @@ func TestOrdinal(t *testing.T) {
 }
 
 func TestOnlyTheSurvivorForcesANewCluster(t *testing.T) {
-	settings := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, PeerOrdinals: []int{2}, ForceNewClusterID: "word"}}).Data["one-2.yaml"]
-	for _, line := range []string{"force-new-cluster-once: word\n", "initial-cluster: one-2=http://one-2.", "initial-cluster-state: existing\n"} {
+	settings := builder(t, one()).
+		ConfigMap([]MemberConfig{{Ordinal: 2, PeerOrdinals: []int{2}, ForceNewClusterID: "word"}}).Data["one-2.yaml"]
+	for _, line := range []string{
+		"force-new-cluster-once: word\n", "initial-cluster: one-2=http://one-2.", "initial-cluster-state: existing\n",
+	} {
 		if !strings.Contains(settings, line) {
 			t.Errorf("the settings have no %q:\n%s", line, settings)
 		}
 	}
-	if other := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, PeerOrdinals: []int{2}}}).Data["one-2.yaml"]; strings.Contains(other, "force") {
+	if other := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, PeerOrdinals: []int{2}}}).
+		Data["one-2.yaml"]; strings.Contains(other, "force") {
 		t.Errorf("nothing is forced:\n%s", other)
 	}
 }

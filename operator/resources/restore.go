@@ -130,10 +130,11 @@ func affinityForJob(user *corev1.Affinity, member, other labels.Set) *corev1.Aff
 		return user
 	}
 	out := user.DeepCopy()
-	out.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution = slices.DeleteFunc(out.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution, func(t corev1.PodAffinityTerm) bool {
-		s, err := metav1.LabelSelectorAsSelector(t.LabelSelector)
-		return err == nil && s.Matches(member) && !s.Matches(other)
-	})
+	out.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution = slices.DeleteFunc(
+		out.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution, func(t corev1.PodAffinityTerm) bool {
+			s, err := metav1.LabelSelectorAsSelector(t.LabelSelector)
+			return err == nil && s.Matches(member) && !s.Matches(other)
+		})
 	return out
 }
 
@@ -171,7 +172,8 @@ func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 		pod.SELinuxOptions, pod.SELinuxChangePolicy = running.SELinuxOptions, running.SELinuxChangePolicy
 		return
 	}
-	recursive := corev1.SELinuxChangePolicyRecursive // relabel the files, because an SELinux mount option would conflict with the running pod's mount
+	// Relabel the files, because an SELinux mount option would conflict with the running pod's mount.
+	recursive := corev1.SELinuxChangePolicyRecursive
 	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedSELinuxLabel(), &recursive
 }
 
@@ -236,7 +238,8 @@ func (b RestoreJobBuilder) buildJob(name string, command []string, parts PodFrag
 	yes := true
 	return JobBuilder{
 		Name: name, Namespace: b.Restore.Namespace, InstanceLabel: b.cluster.Name, ComponentLabel: ComponentRestore,
-		Image: b.memberImage, PullPolicy: b.cluster.Spec.ImagePullPolicy, PodOverlay: b.cluster.Spec.PodTemplate, UIDPolicy: b.uidPolicy, NodeArchitectures: b.nodeArchitectures,
+		Image: b.memberImage, PullPolicy: b.cluster.Spec.ImagePullPolicy, PodOverlay: b.cluster.Spec.PodTemplate,
+		UIDPolicy: b.uidPolicy, NodeArchitectures: b.nodeArchitectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreRestore,
 			Name: b.Restore.Name, UID: b.Restore.UID, Controller: &yes, BlockOwnerDeletion: &yes,
@@ -251,7 +254,8 @@ const AnnotationReducedRequests = "metastore.io/light"
 
 // reducedResourceRequests caps the resource requests of restore Jobs that run concurrently with the members.
 var reducedResourceRequests = corev1.ResourceList{
-	corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("64Mi"), corev1.ResourceEphemeralStorage: resource.MustParse("1Mi"),
+	corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("64Mi"),
+	corev1.ResourceEphemeralStorage: resource.MustParse("1Mi"),
 }
 
 // withReducedRequests lowers a Job's resource requests, so that the Job fits next to a member on a node that

@@ -12,7 +12,9 @@ import (
 )
 
 func TestGoldenRestore(t *testing.T) {
-	restore := &v1alpha1.MetaStoreRestore{ObjectMeta: metav1.ObjectMeta{Name: "back", Namespace: "apps", UID: "5d0a7c1e-0000-4000-8000-000000000003"}}
+	restore := &v1alpha1.MetaStoreRestore{
+		ObjectMeta: metav1.ObjectMeta{Name: "back", Namespace: "apps", UID: "5d0a7c1e-0000-4000-8000-000000000003"},
+	}
 	jobs := func(c *v1alpha1.MetaStoreCluster) RestoreJobBuilder {
 		return RestoreJobBuilder{Builder: builder(t, c), Restore: restore, DeadlineSeconds: 600}
 	}
@@ -23,7 +25,8 @@ func TestGoldenRestore(t *testing.T) {
 	file := RestoreSource{Destination: toVolume(), Path: "store/daily/snapshot.db", IsEtcdSnapshot: true}
 	full, one := jobs(full()), jobs(one())
 	golden(t, "restore.yaml",
-		full.VerifySourceJob("back-verify", artifact), full.RestoreVolumeJob("back-fill", artifact, RestoreVolumeOptions{ClusterToken: "a-b", UsesPeerTLS: true, RevisionBump: 1000}),
+		full.VerifySourceJob("back-verify", artifact), full.RestoreVolumeJob("back-fill", artifact,
+			RestoreVolumeOptions{ClusterToken: "a-b", UsesPeerTLS: true, RevisionBump: 1000}),
 		one.VerifySourceJob("back-verify", file), one.RestoreVolumeJob("back-fill", file, RestoreVolumeOptions{ClusterToken: "a-b"}),
 		one.UndoRestoreJob("back-undo"), one.FinishRestoreJob("back-finish", nil),
 		one.FirstMemberPVC(map[string]string{"mark": "m"}))
@@ -40,7 +43,8 @@ func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, job := range []*batchv1.Job{jobs.VerifySourceJob("verify", RestoreSource{}), jobs.FinishRestoreJob("finish", nil)} {
 		got := job.Spec.Template.Spec.Containers[0].Resources
-		if cpu, memory := got.Requests.Cpu().String(), got.Requests.Memory().String(); cpu != "5m" || memory != "64Mi" || len(got.Requests) != 2 {
+		if cpu, memory := got.Requests.Cpu().String(), got.Requests.Memory().String(); cpu != "5m" ||
+			memory != "64Mi" || len(got.Requests) != 2 {
 			t.Errorf("%s requests %+v", job.Name, got.Requests)
 		}
 		if got.Limits.Memory().String() != "2Gi" || len(got.Limits) != 1 {
@@ -72,9 +76,13 @@ func TestRestoredVolumeIsProvisionedWhereTheFirstMemberCanRun(t *testing.T) {
 	near := func(labels map[string]string) corev1.PodAffinityTerm {
 		return corev1.PodAffinityTerm{TopologyKey: corev1.LabelTopologyZone, LabelSelector: &metav1.LabelSelector{MatchLabels: labels}}
 	}
-	inZone := &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
-		MatchExpressions: []corev1.NodeSelectorRequirement{{Key: corev1.LabelTopologyZone, Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}}},
-	}}}}
+	inZone := &corev1.NodeAffinity{
+		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
+			MatchExpressions: []corev1.NodeSelectorRequirement{
+				{Key: corev1.LabelTopologyZone, Operator: corev1.NodeSelectorOpIn, Values: []string{"a"}},
+			},
+		}}},
+	}
 	c.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{Affinity: &corev1.Affinity{
 		NodeAffinity: inZone,
 		PodAffinity: &corev1.PodAffinity{RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{
@@ -96,7 +104,9 @@ func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
 	jobs := RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
 	from := RestoreSource{Destination: toBucket(), Path: "14:03-$(HOME).db", IsEtcdSnapshot: true}
 	for _, pod := range []corev1.PodSpec{
-		jobs.VerifySourceJob("verify", from).Spec.Template.Spec, jobs.RestoreVolumeJob("fill", from, RestoreVolumeOptions{}).Spec.Template.Spec, jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
+		jobs.VerifySourceJob("verify", from).Spec.Template.Spec,
+		jobs.RestoreVolumeJob("fill", from, RestoreVolumeOptions{}).Spec.Template.Spec,
+		jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
 	} {
 		if args := pod.Containers[0].Args; args[2] != "14:03-$$(HOME).db" {
 			t.Errorf("got %q", args)
@@ -117,7 +127,9 @@ func TestRestoreKeepsFeatureLevel(t *testing.T) {
 	} {
 		c := one()
 		c.Status.FeatureLevel = tc.reported
-		jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: tc.mode}}}
+		jobs := RestoreJobBuilder{
+			Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: tc.mode}},
+		}
 		got := ""
 		for _, v := range jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreVolumeOptions{}).Spec.Template.Spec.Containers[0].Env {
 			if v.Name == "METASTORE_MAX_FEATURE_LEVEL" {

@@ -22,14 +22,17 @@ func TestRequiredSpreadLimitsEachDomainToAMinority(t *testing.T) {
 		{"the template is final at the first start", 5, 1, 2},
 		{"members that are about to leave still fit", 3, 4, 2},
 	} {
-		for spread, key := range map[v1alpha1.Spread]string{v1alpha1.SpreadNodes: corev1.LabelHostname, v1alpha1.SpreadZones: corev1.LabelTopologyZone} {
+		for spread, key := range map[v1alpha1.Spread]string{
+			v1alpha1.SpreadNodes: corev1.LabelHostname, v1alpha1.SpreadZones: corev1.LabelTopologyZone,
+		} {
 			cluster := one()
 			cluster.Spec.Replicas, cluster.Spec.RequiredSpread = int32(c.wanted), spread
 			all := builder(t, cluster).StatefulSet(c.replicas).Spec.Template.Spec.TopologySpreadConstraints
 			if len(all) != 3 {
 				t.Fatalf("%s: want the two defaults and the required constraint, got %+v", c.name, all)
 			}
-			if got := all[2]; got.MaxSkew != c.limit || got.TopologyKey != key || got.WhenUnsatisfiable != corev1.DoNotSchedule || *got.MinDomains < 1e6 {
+			if got := all[2]; got.MaxSkew != c.limit || got.TopologyKey != key ||
+				got.WhenUnsatisfiable != corev1.DoNotSchedule || *got.MinDomains < 1e6 {
 				t.Errorf("%s, %s: got %+v", c.name, spread, got)
 			}
 		}
@@ -46,7 +49,9 @@ func TestRequiredSpreadAddsToTheUsersRules(t *testing.T) {
 	before, b := c.DeepCopy(), builder(t, c)
 
 	pod := b.StatefulSet(1).Spec.Template.Spec
-	if want := []corev1.TopologySpreadConstraint{rack, b.requiredSpreadConstraint(1)}; !reflect.DeepEqual(pod.TopologySpreadConstraints, want) {
+	if want := []corev1.TopologySpreadConstraint{
+		rack, b.requiredSpreadConstraint(1),
+	}; !reflect.DeepEqual(pod.TopologySpreadConstraints, want) {
 		t.Errorf("got %+v, want %+v", pod.TopologySpreadConstraints, want)
 	}
 	if !reflect.DeepEqual(pod.Affinity, affinity) || !reflect.DeepEqual(c.Spec.PodTemplate, before.Spec.PodTemplate) {

@@ -21,8 +21,12 @@ import (
 // keyspace returns the JSON of a MetaStoreKeyspace, as an API server with an older, less strict CRD may have
 // stored it.
 func keyspace(name, spec, status string) string {
-	return fmt.Sprintf(`{"apiVersion":"metastore.io/v1alpha1","kind":"MetaStoreKeyspace","metadata":{"name":%q,"namespace":"a"},"spec":{%s},"status":{%s}}`,
-		name, spec, status)
+	return fmt.Sprintf(
+		`{"apiVersion":"metastore.io/v1alpha1","kind":"MetaStoreKeyspace","metadata":{"name":%q,"namespace":"a"},"spec":{%s},"status":{%s}}`,
+		name,
+		spec,
+		status,
+	)
 }
 
 func withCPU(value string) string {
@@ -53,14 +57,16 @@ func listWith(t *testing.T, spec, status string) *v1alpha1.MetaStoreKeyspace {
 	t.Helper()
 	valid := keyspace("valid", `"quota":"1Gi"`, "")
 	c := clientOf(t, func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"apiVersion":"metastore.io/v1alpha1","kind":"MetaStoreKeyspaceList","metadata":{"resourceVersion":"7"},"items":[%s,%s,%s]}`,
+		fmt.Fprintf(w,
+			`{"apiVersion":"metastore.io/v1alpha1","kind":"MetaStoreKeyspaceList","metadata":{"resourceVersion":"7"},"items":[%s,%s,%s]}`,
 			valid, keyspace("odd", spec, status), valid)
 	})
 	list := &v1alpha1.MetaStoreKeyspaceList{}
 	if err := c.List(t.Context(), list); err != nil {
 		t.Fatal(err)
 	}
-	if len(list.Items) != 3 || list.ResourceVersion != "7" || list.Items[2].Spec.Quota.Value() != 1<<30 || sanitize.InvalidValuesError(&list.Items[2]) != nil {
+	if len(list.Items) != 3 || list.ResourceVersion != "7" || list.Items[2].Spec.Quota.Value() != 1<<30 ||
+		sanitize.InvalidValuesError(&list.Items[2]) != nil {
 		t.Fatalf("the rest of the list has changed: %+v", list)
 	}
 	return &list.Items[1]
@@ -92,7 +98,8 @@ func TestQuantitiesAreCapped(t *testing.T) {
 }
 
 func TestInvalidStatusValuesAreRemovedSilently(t *testing.T) {
-	k := listWith(t, `"fieldOfANewerCRD":{"size":"1e0.5"}`, `"revision":1e19,"sizeBytes":5,"conditions":[{"type":"Ready","lastTransitionTime":"2026-01-01t00:00:00z"}]`)
+	k := listWith(t, `"fieldOfANewerCRD":{"size":"1e0.5"}`,
+		`"revision":1e19,"sizeBytes":5,"conditions":[{"type":"Ready","lastTransitionTime":"2026-01-01t00:00:00z"}]`)
 	if s := k.Status; s.Revision != 0 || s.SizeBytes != 5 || len(s.Conditions) != 1 || sanitize.InvalidValuesError(k) != nil {
 		t.Errorf("status is %+v and Err %v", s, sanitize.InvalidValuesError(k))
 	}
@@ -123,7 +130,9 @@ func TestListsAreSanitizedOneItemAtATime(t *testing.T) {
 func TestFieldsAroundTheItemsAreKept(t *testing.T) {
 	for items, want := range map[string]int{`null`: 0, `[]`: 0, `[ ` + keyspace("a", "", "") + ` ]`: 1} {
 		c := clientOf(t, func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, `{"apiVersion":"metastore.io/v1alpha1","items":%s,"kind":"MetaStoreKeyspaceList","metadata":{"continue":"next"}}`+"\n", items)
+			fmt.Fprintf(w,
+				`{"apiVersion":"metastore.io/v1alpha1","items":%s,"kind":"MetaStoreKeyspaceList","metadata":{"continue":"next"}}`+"\n",
+				items)
 		})
 		list := &v1alpha1.MetaStoreKeyspaceList{}
 		if err := c.List(t.Context(), list); err != nil || len(list.Items) != want || list.Continue != "next" {

@@ -54,7 +54,8 @@ func Derive(spec *v1alpha1.MetaStoreClusterSpec) (v1alpha1.EffectiveTuning, erro
 	out.RocksDB = deriveRocksDBSettings(spec)
 	native := maxRocksDBMemoryBytes(out.RocksDB)
 	if limit > 0 {
-		out.GoMemLimitBytes = roundDownToMiB(max(percentOfBytes(limit, 100-reservedMemoryPercent)-native, percentOfBytes(limit, 100-reservedMemoryPercent-maxRocksDBMemoryPercent)))
+		out.GoMemLimitBytes = roundDownToMiB(max(percentOfBytes(limit, 100-reservedMemoryPercent)-native,
+			percentOfBytes(limit, 100-reservedMemoryPercent-maxRocksDBMemoryPercent)))
 	}
 	return out, checkRocksDBMemoryBudget(out.RocksDB, limit)
 }
@@ -159,7 +160,8 @@ func maxQuotaForVolume(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 // earlier operator versions (half of the volume). Otherwise it returns derived. Lowering the quota during an
 // operator upgrade could trigger a NOSPACE alarm.
 func PreserveLargerDefaultQuota(spec *v1alpha1.MetaStoreClusterSpec, previous, derived int64) int64 {
-	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || previous <= derived || previous > deriveDefaultQuota(spec, memoryLimitBytes(spec), 2) {
+	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || previous <= derived ||
+		previous > deriveDefaultQuota(spec, memoryLimitBytes(spec), 2) {
 		return derived
 	}
 	return min(previous, maxQuotaForVolume(spec))
@@ -194,7 +196,9 @@ func memoryLimitBytes(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 }
 
 // resourceLimitOrRequest returns the limit of the named resource, or else its request, or else fallback.
-func resourceLimitOrRequest(spec *v1alpha1.MetaStoreClusterSpec, name corev1.ResourceName, fallback int64, read func(*resource.Quantity) int64) int64 {
+func resourceLimitOrRequest(
+	spec *v1alpha1.MetaStoreClusterSpec, name corev1.ResourceName, fallback int64, read func(*resource.Quantity) int64,
+) int64 {
 	if spec.Resources == nil {
 		return fallback
 	}

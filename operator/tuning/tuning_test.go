@@ -186,14 +186,22 @@ func TestMemoryEngineHasNoRocksDB(t *testing.T) {
 
 func TestOversizedSettingsAreRejected(t *testing.T) {
 	cache := spec(v1alpha1.EngineRocksDB, "10Gi", "1Gi", "")
-	cache.RocksDB = &v1alpha1.RocksDBSpec{Profile: v1alpha1.RocksDBCustom, BlockCacheSize: bytesOf("512Mi"), WriteBufferSize: bytesOf("64Mi")}
+	cache.RocksDB = &v1alpha1.RocksDBSpec{
+		Profile: v1alpha1.RocksDBCustom, BlockCacheSize: bytesOf("512Mi"), WriteBufferSize: bytesOf("64Mi"),
+	}
 	data := spec(v1alpha1.EngineMemory, "10Gi", "1000Mi", "")
 	data.Server = &v1alpha1.ServerSpec{QuotaBackendBytes: bytesOf("751Mi")}
 	for _, tc := range []struct {
 		spec      *v1alpha1.MetaStoreClusterSpec
 		fragments []string
 	}{
-		{cache, []string{"rocksdb.blockCacheSize (512Mi)", "rocksdb.writeBufferSize (64Mi)", "maxWriteBufferNumber (4)", "is 768Mi", "at most 60%", "limits.memory (1Gi)"}},
+		{
+			cache,
+			[]string{
+				"rocksdb.blockCacheSize (512Mi)", "rocksdb.writeBufferSize (64Mi)", "maxWriteBufferNumber (4)",
+				"is 768Mi", "at most 60%", "limits.memory (1Gi)",
+			},
+		},
 		{data, []string{"server.quotaBackendBytes is 751Mi", "Memory engine", "at most 75%", "(1000Mi), which is 750Mi"}},
 	} {
 		_, err := Derive(tc.spec)

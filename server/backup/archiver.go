@@ -61,11 +61,14 @@ func (o ArchiverOptions) archiverConfig() (pitr.ArchiverConfig, error) {
 func (o ArchiverOptions) validateIntervals() error {
 	switch {
 	case o.FlushInterval < pitr.MinFlushInterval || o.FlushInterval > pitr.MaxFlushInterval:
-		return failure.Errorf(failure.InvalidArgument, "--every=%s is not valid: expected a duration between %s and %s", o.FlushInterval, pitr.MinFlushInterval, pitr.MaxFlushInterval)
+		return failure.Errorf(failure.InvalidArgument, "--every=%s is not valid: expected a duration between %s and %s",
+			o.FlushInterval, pitr.MinFlushInterval, pitr.MaxFlushInterval)
 	case o.Retention < o.FlushInterval:
-		return failure.Errorf(failure.InvalidArgument, "--keep=%s is not valid: expected a duration of at least --every, for example 48h", o.Retention)
+		return failure.Errorf(failure.InvalidArgument,
+			"--keep=%s is not valid: expected a duration of at least --every, for example 48h", o.Retention)
 	case o.BaseSnapshotInterval < o.FlushInterval:
-		return failure.Errorf(failure.InvalidArgument, "--full-every=%s is not valid: expected a duration of at least --every, for example 24h", o.BaseSnapshotInterval)
+		return failure.Errorf(failure.InvalidArgument,
+			"--full-every=%s is not valid: expected a duration of at least --every, for example 24h", o.BaseSnapshotInterval)
 	}
 	return nil
 }
@@ -94,7 +97,8 @@ func (c *memberChangeFeed) Read(ctx context.Context, request *metastorepb.Change
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeFeedReadTimeout)
 	defer cancel()
-	r, err := metastorepb.NewChangesClient(c.currentMember.client.ActiveConnection()).Read(ctx, request, grpc.MaxCallRecvMsgSize(pitr.MaxSegmentBytes))
+	r, err := metastorepb.NewChangesClient(c.currentMember.client.ActiveConnection()).
+		Read(ctx, request, grpc.MaxCallRecvMsgSize(pitr.MaxSegmentBytes))
 	if err == nil {
 		clear(c.selector.failedEndpoints)
 		return r, nil
@@ -103,7 +107,8 @@ func (c *memberChangeFeed) Read(ctx context.Context, request *metastorepb.Change
 	c.selector.failedEndpoints[endpoint] = true
 	c.Close()
 	if status.Code(err) == codes.Unimplemented {
-		return nil, failure.Errorf(failure.Unreachable, "%s does not serve a change feed: it runs etcd or an older version of MetaStore", endpoint)
+		return nil, failure.Errorf(failure.Unreachable,
+			"%s does not serve a change feed: it runs etcd or an older version of MetaStore", endpoint)
 	}
 	return nil, failure.Errorf(memberFailureReason(err), "%s: %w", endpoint, err)
 }

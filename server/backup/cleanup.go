@@ -122,5 +122,6 @@ func deleteMatchingObjects(ctx context.Context, s destination.Store, name string
 			}
 		}
 	}
-	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.TempFileInfix + "00000") }) // append a temporary file suffix, so that match treats an interrupted upload like a temporary file
+	// Append a temporary file suffix, so that match treats an interrupted upload like a temporary file.
+	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.TempFileInfix + "00000") })
 }

@@ -45,7 +45,8 @@ func (t *backupWriter) commitManifest(ctx context.Context) error {
 	err = t.dest.Put(ctx, manifest, bytes.NewReader(b), int64(len(b)))
 	if err == nil {
 		if checkErr := checkObjectsExist(ctx, t.dest, &t.manifest); failure.ReasonOf(checkErr) == failure.Corrupt {
-			return errors.Join(failure.Errorf(failure.Failed, "the backup was deleted while it was being taken: %w", checkErr), t.dest.Delete(ctx, manifest))
+			return errors.Join(failure.Errorf(failure.Failed, "the backup was deleted while it was being taken: %w", checkErr),
+				t.dest.Delete(ctx, manifest))
 		}
 		return nil
 	}

@@ -17,7 +17,8 @@ import (
 // wantVerified verifies the whole backup "b".
 func wantVerified(t *testing.T, what, dest string) {
 	t.Helper()
-	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(),
+		VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Errorf("%s: %v", what, err)
 	}
 }

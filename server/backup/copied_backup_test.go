@@ -46,7 +46,8 @@ func TestCopiedBackup(t *testing.T) {
 	if err := Delete(t.Context(), name, destination.Location{URL: dest}, m.ClusterID); err != nil || len(listDir(t, dest)) != 1 {
 		t.Errorf("delete leaves %v: %v", listDir(t, dest), err)
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{BackupName: m.Name, Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(),
+		VerifyOptions{BackupName: m.Name, Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Errorf("the original, after the copy was deleted: %v", err)
 	}
 }

@@ -40,7 +40,8 @@ func backupsForAllCodecs(t *testing.T) []corruptibleBackup {
 }
 
 func (d corruptibleBackup) verify(t *testing.T) error {
-	_, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: d.dest}, Codec: d.keys, Logger: discardLogger})
+	_, err := Verify(t.Context(),
+		VerifyOptions{BackupName: "b", Source: destination.Location{URL: d.dest}, Codec: d.keys, Logger: discardLogger})
 	return err
 }
 

@@ -30,9 +30,11 @@ func TestCompressedRawSnapshot(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(from.URL, name), stored, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, verifyErr := Verify(t.Context(), VerifyOptions{BackupName: name, Source: from, IsEtcdSnapshot: true, ScratchDir: t.TempDir(), Logger: discardLogger})
+		_, verifyErr := Verify(t.Context(),
+			VerifyOptions{BackupName: name, Source: from, IsEtcdSnapshot: true, ScratchDir: t.TempDir(), Logger: discardLogger})
 		o := RestoreOptions{BackupName: name, Source: from, IsEtcdSnapshot: true, MemberConfig: config.Default(), Logger: discardLogger}
-		o.MemberConfig.StorageEngine, o.MemberConfig.DataDir, o.MemberConfig.Logger = config.EngineMemory, filepath.Join(t.TempDir(), "data"), discardLogger
+		o.MemberConfig.StorageEngine, o.MemberConfig.DataDir, o.MemberConfig.Logger =
+			config.EngineMemory, filepath.Join(t.TempDir(), "data"), discardLogger
 		_, restoreErr := Restore(t.Context(), o)
 		for _, err := range []error{verifyErr, restoreErr} {
 			if (err == nil) != (want == "") || err != nil && failure.ReasonOf(err) != want {
@@ -54,7 +56,9 @@ func TestErrorNamesCompressedFile(t *testing.T) {
 	file := filepath.Join(o.Source.URL, o.BackupName)
 	write(t, file, b.Bytes())
 	_, restoreErr := Restore(t.Context(), o)
-	_, verifyErr := Verify(t.Context(), VerifyOptions{BackupName: o.BackupName, Source: o.Source, IsEtcdSnapshot: true, ScratchDir: t.TempDir(), Logger: discardLogger})
+	_, verifyErr := Verify(t.Context(), VerifyOptions{
+		BackupName: o.BackupName, Source: o.Source, IsEtcdSnapshot: true, ScratchDir: t.TempDir(), Logger: discardLogger,
+	})
 	for _, err := range []error{restoreErr, verifyErr} {
 		if failure.ReasonOf(err) != failure.Corrupt || !strings.Contains(err.Error(), file) {
 			t.Errorf("the error does not name %s: %v", file, err)

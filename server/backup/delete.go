@@ -77,7 +77,8 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 	if err := deleteMatchingObjects(ctx, s, name, files, own.ownsFile); err != nil {
 		return err
 	}
-	for _, file := range append([]string{manifestFile}, locks...) { // delete the manifest too, in case another process has written one in the meantime
+	// Delete the manifest too, in case another process has written one in the meantime.
+	for _, file := range append([]string{manifestFile}, locks...) {
 		if err := s.Delete(ctx, path.Join(name, file)); err != nil {
 			return err
 		}
@@ -91,14 +92,17 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 // For a complete backup, it also replaces the manifest with a lock file that lists the same objects. The
 // backup then disappears from listings, but an interrupted deletion can still be retried. If the lock file
 // cannot be written, the manifest is kept.
-func prepareBackupDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own backupFileInventory, locks []string, err error) {
+func prepareBackupDeletion(
+	ctx context.Context, s destination.Store, name, clusterID string,
+) (own backupFileInventory, locks []string, err error) {
 	m, manifestErr := readManifest(ctx, s, name, clusterID)
 	switch reason := failure.ReasonOf(manifestErr); {
 	case reason == failure.Corrupt || reason == failure.NewerFormat:
 		if clusterID != "" {
 			reason = failure.WrongCluster
 		}
-		return own, nil, failure.Errorf(reason, "nothing was deleted: cannot identify the files of %q in %s without a valid manifest: %w", name, s, manifestErr)
+		return own, nil, failure.Errorf(reason,
+			"nothing was deleted: cannot identify the files of %q in %s without a valid manifest: %w", name, s, manifestErr)
 	case manifestErr != nil && reason != failure.NotFound:
 		return own, nil, manifestErr
 	}
@@ -120,7 +124,8 @@ func prepareBackupDeletion(ctx context.Context, s destination.Store, name, clust
 		own.verifiedOwnedFiles = append(own.verifiedOwnedFiles, path.Base(o.name))
 	}
 	lockFileName := nameLockFilePrefix + m.ClusterID
-	content := own.buildMarkerContent("deleted", rand.Text()) // the random ID lets a concurrent backup process detect that the lock file has changed
+	// The random ID lets a concurrent backup process detect that the lock file has changed.
+	content := own.buildMarkerContent("deleted", rand.Text())
 	err = s.Put(ctx, path.Join(name, lockFileName), bytes.NewReader([]byte(content)), maxManifestBytes)
 	if reason := failure.ReasonOf(err); reason == failure.DestinationFull || reason == failure.AccessDenied {
 		return own, locks, nil

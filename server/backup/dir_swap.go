@@ -53,7 +53,8 @@ func newDataDirSwap(f disk.FS, dir, restoreID string) (*dataDirSwap, error) {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is required")
 	}
 	if restoreID != "" && !restoreIDPattern.MatchString(restoreID) {
-		return nil, failure.Errorf(failure.InvalidArgument, "--once=%s is not valid: expected at most 64 letters, digits, '.', '_' and '-'", restoreID)
+		return nil, failure.Errorf(failure.InvalidArgument,
+			"--once=%s is not valid: expected at most 64 letters, digits, '.', '_' and '-'", restoreID)
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -65,7 +66,8 @@ func newDataDirSwap(f disk.FS, dir, restoreID string) (*dataDirSwap, error) {
 		suffix = "-" + restoreID
 	}
 	s.workDir, s.legacyNewDataDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
-	s.newDataDir, s.snapshotPath, s.keyspacesDir = filepath.Join(s.workDir, "data"), filepath.Join(s.workDir, snapshotFile), filepath.Join(s.workDir, "keyspaces")
+	s.newDataDir, s.snapshotPath, s.keyspacesDir =
+		filepath.Join(s.workDir, "data"), filepath.Join(s.workDir, snapshotFile), filepath.Join(s.workDir, "keyspaces")
 	s.previousDataDir, s.discardedDataDir, s.discardedAfterUndoDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
 	s.retainedAfterUndoDir = dir + ".written" + suffix
 	return s, nil
@@ -130,7 +132,8 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 			return nil, err
 		}
 		if !before {
-			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.retainedAfterUndoDir)
+			return nil, failure.Errorf(failure.AlreadyExists,
+				"restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.retainedAfterUndoDir)
 		}
 		next = "undo" // the undo was interrupted, so tell the user to run it again
 	}
@@ -149,7 +152,8 @@ func (s *dataDirSwap) prepareWorkDir() (io.Closer, error) {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireDirsAbsent(s.discardedDataDir, s.retainedAfterUndoDir, s.discardedAfterUndoDir); err != nil { // these paths must be free, because "backup undo" and "backup finish" rename directories to them
+		// These paths must be free, because "backup undo" and "backup finish" rename directories to them.
+		if err := s.requireDirsAbsent(s.discardedDataDir, s.retainedAfterUndoDir, s.discardedAfterUndoDir); err != nil {
 			return nil, err
 		}
 	}
@@ -198,14 +202,16 @@ func (s *dataDirSwap) checkReplaceable(source string) error {
 	dir, dirErr := filepath.EvalSymlinks(s.dataDir)
 	resolved, err := filepath.EvalSymlinks(source)
 	if rel, _ := filepath.Rel(dir, resolved); source != "" && dirErr == nil && err == nil && filepath.IsLocal(rel) {
-		return failure.Errorf(failure.InvalidArgument, "the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dataDir)
+		return failure.Errorf(failure.InvalidArgument,
+			"the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dataDir)
 	}
 	return nil
 }
 
 // installNewDataDir moves the completed new data directory into place.
 func (s *dataDirSwap) installNewDataDir() error {
-	for _, unpacked := range []string{s.snapshotPath, s.keyspacesDir} { // delete the extracted snapshots first, so that a later crash does not leak them
+	// Delete the extracted snapshots first, so that a later crash does not leak them.
+	for _, unpacked := range []string{s.snapshotPath, s.keyspacesDir} {
 		if err := s.fs.RemoveAll(unpacked); err != nil {
 			return failure.WrapLocalIOError("remove "+unpacked, err)
 		}
@@ -255,7 +261,8 @@ func (s *dataDirSwap) renameDir(from, to string) error {
 		err = s.fs.SyncDir(s.parentDir())
 	}
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EXDEV) {
-		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is a mount point; use a subdirectory of the volume: %w", s.dataDir, err)
+		return failure.Errorf(failure.InvalidArgument,
+			"--data-dir=%s is a mount point; use a subdirectory of the volume: %w", s.dataDir, err)
 	}
 	if err != nil {
 		return failure.WrapLocalIOError(fmt.Sprintf("rename %s to %s", from, to), err)

@@ -131,7 +131,8 @@ func (s *dataDirSwap) removeWorkDir() error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(s.removeAllExceptMarker(s.workDir, workDirMarkerFile), lock.Close()); err != nil { // close the lock file first: NFS cannot delete an open file
+		// Close the lock file first: NFS cannot delete an open file.
+		if err := errors.Join(s.removeAllExceptMarker(s.workDir, workDirMarkerFile), lock.Close()); err != nil {
 			return failure.WrapLocalIOError("remove "+s.workDir, err)
 		}
 	}
@@ -196,7 +197,8 @@ func (s *dataDirSwap) removeOwnedFiles(dir, marker string) error {
 func (s *dataDirSwap) splitEntriesByOwner(dir string) (owned, foreign []string, err error) {
 	owned, others, err := datadir.ClassifyEntries(s.fs, dir)
 	for _, name := range others {
-		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workDirMarkerFile || strings.HasPrefix(name, replacedDirMarkerPrefix) {
+		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workDirMarkerFile ||
+			strings.HasPrefix(name, replacedDirMarkerPrefix) {
 			owned = append(owned, name)
 		} else {
 			foreign = append(foreign, name)

@@ -184,8 +184,10 @@ func TestOnceReplacesOnlyDataDirs(t *testing.T) {
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	for files, replaced := range map[string]bool{
-		"certs/ca.key": false, "log/syslog": false, "LOCK log/syslog www/index": false, "tmp/notes": false, "member/snap/db member/wal/0.wal": false,
-		"MARKER notes": true, "log/1 engine/1 notes": true, "LOCK log/1": true, "LOCK MARKER.new": true, "lost+found/1": true, "fixtures/peer/cert.pem": true,
+		"certs/ca.key": false, "log/syslog": false, "LOCK log/syslog www/index": false, "tmp/notes": false,
+		"member/snap/db member/wal/0.wal": false,
+		"MARKER notes":                    true, "log/1 engine/1 notes": true, "LOCK log/1": true, "LOCK MARKER.new": true,
+		"lost+found/1": true, "fixtures/peer/cert.pem": true,
 	} {
 		k := newSwapFixture(t, dest, false)
 		intact := createUserFiles(t, k.dir, strings.Fields(files)...)
@@ -210,7 +212,9 @@ func TestUndoAndFinishKeepUserFiles(t *testing.T) {
 	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	for suffix, command := range map[string]func(dir, restoreID string) (string, error){".old-w1": FinishRestore, ".undone-w1": UndoRestore} {
+	for suffix, command := range map[string]func(dir, restoreID string) (string, error){
+		".old-w1": FinishRestore, ".undone-w1": UndoRestore,
+	} {
 		k := newSwapFixture(t, dest, true)
 		k.options.MemberConfig.UsesOnlyEtcdCompatibleSettings = true
 		files := []string{"my.db", "tmp/my.db"}

@@ -17,7 +17,9 @@ func TestShortNames(t *testing.T) {
 	second, _ := startMember(t, 2)
 	dest := t.TempDir()
 	verify := func(name, clusterID string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{BackupName: name, Source: destination.Location{URL: dest}, ExpectedClusterID: clusterID, Logger: discardLogger})
+		return Verify(t.Context(), VerifyOptions{
+			BackupName: name, Source: destination.Location{URL: dest}, ExpectedClusterID: clusterID, Logger: discardLogger,
+		})
 	}
 	a := take(t, first, "apps/store/b/1", dest, nil)
 	a.VerificationMethod = VerifyByChecksum // Verify sets this field in its result

@@ -171,7 +171,9 @@ func listDir(t *testing.T, dir string) (all []string) {
 
 // restoreOptions returns the options for restoring a single-member cluster.
 func restoreOptions(name, from, dir string) RestoreOptions {
-	o := RestoreOptions{BackupName: name, Source: destination.Location{URL: from}, MemberConfig: config.Default(), RestoreID: "w1", Logger: discardLogger}
+	o := RestoreOptions{
+		BackupName: name, Source: destination.Location{URL: from}, MemberConfig: config.Default(), RestoreID: "w1", Logger: discardLogger,
+	}
 	o.MemberConfig.DataDir, o.MemberConfig.StorageEngine, o.MemberConfig.Logger = dir, config.EngineMemory, discardLogger
 	return o
 }

@@ -39,7 +39,9 @@ func (t *backupWriter) backUpKeyspaces(ctx context.Context) error {
 }
 
 func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember) error {
-	e := &keyspaceExporter{backupWriter: t, client: metastorepb.NewKeyspacesClient(s.client.ActiveConnection()), memberHasLeader: s.status.Leader != 0}
+	e := &keyspaceExporter{
+		backupWriter: t, client: metastorepb.NewKeyspacesClient(s.client.ActiveConnection()), memberHasLeader: s.status.Leader != 0,
+	}
 	all, err := e.listKeyspaces(ctx)
 	if err != nil || len(all) == 0 {
 		return err
@@ -48,7 +50,8 @@ func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember)
 	for _, k := range all {
 		// Double both sizes to get an upper bound: the snapshot's bbolt pages may be only half full, and JSON
 		// escaping can enlarge the CA bundle.
-		maxBytes += 2*k.SizeBytes + maxEmptySnapshotBytes + tarOverheadBytes + 2*max(k.ClientCaBytes, int64(len(k.GetSettings().GetClientCa())))
+		maxBytes += 2*k.SizeBytes + maxEmptySnapshotBytes + tarOverheadBytes +
+			2*max(k.ClientCaBytes, int64(len(k.GetSettings().GetClientCa())))
 	}
 	receiving, stop := context.WithCancel(ctx)
 	archive := newProducerPipe(func(w io.Writer) error { return e.writeTar(receiving, w, all) })
@@ -62,7 +65,8 @@ func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember)
 		return err
 	}
 	t.manifest.KeyspacesTar = KeyspacesTarInfo{
-		KeyspaceCount: e.exportedCount, TarBytes: plain.bytesRead, StoredBytes: storedBytes, TarSHA256: plain.sha256Hex(), StoredSHA256: storedSHA256,
+		KeyspaceCount: e.exportedCount, TarBytes: plain.bytesRead, StoredBytes: storedBytes,
+		TarSHA256: plain.sha256Hex(), StoredSHA256: storedSHA256,
 	}
 	return nil
 }
@@ -189,12 +193,14 @@ func isKeyspaceEndpointError(err error) bool {
 func (s *sourceMember) isKeyspaceEndpoint(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
-	_, err := metastorepb.NewKeyspacesClient(s.client.ActiveConnection()).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
+	_, err := metastorepb.NewKeyspacesClient(s.client.ActiveConnection()).
+		List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 	switch {
 	case isKeyspaceEndpointError(err):
 		return true, nil
 	case err == nil, status.Code(err) == codes.Unimplemented:
 		return false, nil
 	}
-	return false, failure.Errorf(memberFailureReason(err), "%s has no leader, and checking whether it is the address of a keyspace failed: %w", s.endpoint, err)
+	return false, failure.Errorf(memberFailureReason(err),
+		"%s has no leader, and checking whether it is the address of a keyspace failed: %w", s.endpoint, err)
 }

@@ -50,7 +50,8 @@ func TestKeyspacesAreRestored(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 3)
 	dest := t.TempDir()
-	if m := take(t, endpoint, "none", dest, nil); m.FormatVersion != initialManifestFormat || len(listDir(t, filepath.Join(dest, "none"))) != 2 {
+	if m := take(t, endpoint, "none", dest, nil); m.FormatVersion != initialManifestFormat ||
+		len(listDir(t, filepath.Join(dest, "none"))) != 2 {
 		t.Errorf("without other keyspaces the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "none")))
 	}
 	for i, name := range []string{"a", "gone", "z"} {
@@ -59,7 +60,8 @@ func TestKeyspacesAreRestored(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := metastorepb.NewKeyspacesClient(client.ActiveConnection()).Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "gone"}); err != nil {
+	if _, err := metastorepb.NewKeyspacesClient(client.ActiveConnection()).
+		Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "gone"}); err != nil {
 		t.Fatal(err)
 	}
 	m := take(t, endpoint, "two", dest, func(o *TakeOptions) { o.VerificationMethod = VerifyByRestoreTest })
@@ -99,7 +101,9 @@ func TestKeyspacesAreRestored(t *testing.T) {
 // testdata contains a backup of each format, written by the first version that supported it.
 func TestEveryFormatIsRestored(t *testing.T) {
 	t.Parallel()
-	for format, keyspaces := range map[int][]string{initialManifestFormat: nil, manifestFormatWithKeyspaces: {"tenant-a 3", "tenant-b 0"}, manifestFormatWithAttemptID: nil} {
+	for format, keyspaces := range map[int][]string{
+		initialManifestFormat: nil, manifestFormatWithKeyspaces: {"tenant-a 3", "tenant-b 0"}, manifestFormatWithAttemptID: nil,
+	} {
 		o := restoreOptions(fmt.Sprintf("format%d", format), "testdata", filepath.Join(t.TempDir(), "data"))
 		done, err := Restore(t.Context(), o)
 		if err != nil {

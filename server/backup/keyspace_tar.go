@@ -66,13 +66,17 @@ func (k *keyspaceTarEntry) writeToTar(tw *tar.Writer, snapshot *snapshotStream) 
 }
 
 // extractKeyspaces extracts all non-default keyspaces of a backup into a new directory.
-func extractKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string) (all []keyspaceTarEntry, err error) {
+func extractKeyspaces(
+	ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string,
+) (all []keyspaceTarEntry, err error) {
 	return extractSelectedKeyspaces(ctx, s, m, keys, dir, func(string) bool { return true })
 }
 
 // extractSelectedKeyspaces reads and verifies all non-default keyspaces of a backup, and extracts those for
 // which wanted returns true.
-func extractSelectedKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspaceTarEntry, err error) {
+func extractSelectedKeyspaces(
+	ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool,
+) (all []keyspaceTarEntry, err error) {
 	if m.KeyspacesTar.KeyspaceCount == 0 {
 		return nil, nil
 	}
@@ -97,7 +101,8 @@ func extractSelectedKeyspaces(ctx context.Context, s destination.Store, m *Manif
 		return nil, err
 	}
 	if len(all) != m.KeyspacesTar.KeyspaceCount {
-		return nil, failure.Errorf(failure.Corrupt, "%s contains %d keyspaces, but the manifest lists %d", m.keyspacesObject().name, len(all), m.KeyspacesTar.KeyspaceCount)
+		return nil, failure.Errorf(failure.Corrupt, "%s contains %d keyspaces, but the manifest lists %d",
+			m.keyspacesObject().name, len(all), m.KeyspacesTar.KeyspaceCount)
 	}
 	return all, nil
 }
@@ -150,7 +155,8 @@ func toRestoredKeyspaces(all []keyspaceTarEntry) []storage.RestoredKeyspace {
 		out[i] = storage.RestoredKeyspace{SnapshotPath: k.snapshotPath, Info: state.KeyspaceInfo{
 			ID: state.KeyspaceID(k.ID), Name: k.Name,
 			Settings: state.KeyspaceSettings{
-				QuotaBytes: k.QuotaBytes, RequestsPerSecond: k.MaxRequestsPerSecond, MaxWatchers: k.MaxWatchers, ClientCA: []byte(k.ClientCA), HistoryRetentionSeconds: k.HistoryRetentionSeconds,
+				QuotaBytes: k.QuotaBytes, RequestsPerSecond: k.MaxRequestsPerSecond, MaxWatchers: k.MaxWatchers,
+				ClientCA: []byte(k.ClientCA), HistoryRetentionSeconds: k.HistoryRetentionSeconds,
 			},
 		}}
 	}

@@ -53,7 +53,8 @@ const defaultKeyspaceName = changefeed.DefaultKeyspaceName
 // LoadIntoKeyspace verifies a backup and then replaces the contents of a running keyspace with it. The
 // keyspace is unchanged until the new contents are complete, so the call can be retried at any time.
 func LoadIntoKeyspace(ctx context.Context, o LoadOptions) (*RestoreResult, error) {
-	err := errors.Join(validateClusterID(o.ExpectedClusterID), validateSourceName(o.BackupName), o.Connection.validate(), validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot))
+	err := errors.Join(validateClusterID(o.ExpectedClusterID), validateSourceName(o.BackupName),
+		o.Connection.validate(), validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot))
 	if err == nil && o.IsEtcdSnapshot && (o.ExpectedClusterID != "" || o.SourceKeyspace != "") {
 		err = failure.Errorf(failure.InvalidArgument, "--cluster-id and --keyspace cannot be used with --etcd-snapshot: a snapshot "+
 			"file contains one keyspace and no cluster ID")
@@ -162,7 +163,9 @@ func (l *keyspaceLoader) snapshotFromArchive(ctx context.Context) (string, error
 		g = g.WithSingleKeyspaceAutoSelect()
 	}
 	file := filepath.Join(l.scratch.path, snapshotFile)
-	done, _, err := extractRecoveryPoint(ctx, pitr.Archive{Store: l.sourceStore, Name: l.opts.BackupName, AgeIdentities: l.ageIdentities}, g, l.opts.ExpectedClusterID, file, "", l.logger)
+	done, _, err := extractRecoveryPoint(ctx, pitr.Archive{
+		Store: l.sourceStore, Name: l.opts.BackupName, AgeIdentities: l.ageIdentities,
+	}, g, l.opts.ExpectedClusterID, file, "", l.logger)
 	if err != nil {
 		return "", err
 	}
@@ -194,7 +197,8 @@ func (l *keyspaceLoader) keyspaceNameFromEndpoint() string {
 
 // extractKeyspace extracts one non-default keyspace and returns the path of its snapshot.
 func (l *keyspaceLoader) extractKeyspace(ctx context.Context, name string) (string, error) {
-	all, err := extractSelectedKeyspaces(ctx, l.sourceStore, l.manifest, l.ageIdentities, filepath.Join(l.scratch.path, "keyspaces"), func(k string) bool { return k == name })
+	all, err := extractSelectedKeyspaces(ctx, l.sourceStore, l.manifest, l.ageIdentities,
+		filepath.Join(l.scratch.path, "keyspaces"), func(k string) bool { return k == name })
 	if err != nil {
 		return "", err
 	}
@@ -209,7 +213,8 @@ func (l *keyspaceLoader) extractKeyspace(ctx context.Context, name string) (stri
 	if len(names) > maxKeyspaceNamesInError {
 		names = append(slices.Clip(names[:maxKeyspaceNamesInError]), fmt.Sprintf("and %d more", len(names)-maxKeyspaceNamesInError))
 	}
-	return "", failure.Errorf(failure.NotFound, "backup %q has no keyspace %q; use --keyspace to select one of: %s", l.opts.BackupName, name, strings.Join(names, ", "))
+	return "", failure.Errorf(failure.NotFound, "backup %q has no keyspace %q; use --keyspace to select one of: %s",
+		l.opts.BackupName, name, strings.Join(names, ", "))
 }
 
 // maxKeyspaceNamesInError limits the number of keyspace names in an error message.
@@ -263,7 +268,8 @@ func (l *keyspaceLoader) replaceKeyspaceContents(ctx context.Context, file strin
 		return nil, err
 	}
 	defer func() { _ = client.Close() }() // the upload is over, so a close error does not matter
-	done, err := l.uploadSnapshotWithRetry(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f, !etcdsnap.SizeImpliesHashTrailer(info.Size()))
+	done, err := l.uploadSnapshotWithRetry(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f,
+		!etcdsnap.SizeImpliesHashTrailer(info.Size()))
 	if err != nil {
 		return nil, failure.Errorf(importFailureReason(err), "replace the contents of the keyspace: %w", err)
 	}
@@ -278,7 +284,9 @@ const noSpaceRetryDelay = 10 * time.Second
 
 // uploadSnapshotWithRetry uploads the snapshot file to the keyspace. It keeps retrying while the members lack
 // the space for the file because other imports are in progress.
-func (l *keyspaceLoader) uploadSnapshotWithRetry(ctx context.Context, s metastorepb.KeyspacesClient, f io.ReadSeeker, skipHashCheck bool) (*metastorepb.KeyspaceImportResponse, error) {
+func (l *keyspaceLoader) uploadSnapshotWithRetry(
+	ctx context.Context, s metastorepb.KeyspacesClient, f io.ReadSeeker, skipHashCheck bool,
+) (*metastorepb.KeyspaceImportResponse, error) {
 	for {
 		done, err := UploadSnapshot(ctx, s, f, &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: skipHashCheck})
 		if status.Code(err) != codes.Unavailable || status.Convert(err).Message() != metastorepb.NoRoomNow {
@@ -317,7 +325,9 @@ const uploadChunkBytes = 64 << 10
 
 // UploadSnapshot streams a snapshot file to the Import RPC, which imports or restores a keyspace. The
 // argument first carries the import options, and is sent as the stream's first request.
-func UploadSnapshot(ctx context.Context, s metastorepb.KeyspacesClient, file io.Reader, first *metastorepb.KeyspaceImportRequest) (*metastorepb.KeyspaceImportResponse, error) {
+func UploadSnapshot(
+	ctx context.Context, s metastorepb.KeyspacesClient, file io.Reader, first *metastorepb.KeyspaceImportRequest,
+) (*metastorepb.KeyspaceImportResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // abort the stream on error, so that a partial file is not accepted as complete
 	stream, err := s.Import(ctx)

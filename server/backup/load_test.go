@@ -27,7 +27,9 @@ type noSpaceUpload struct {
 	to *noSpaceClient
 }
 
-func (c *noSpaceClient) Import(context.Context, ...grpc.CallOption) (grpc.ClientStreamingClient[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], error) {
+func (c *noSpaceClient) Import(
+	context.Context, ...grpc.CallOption,
+) (grpc.ClientStreamingClient[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], error) {
 	c.uploads = append(c.uploads, "")
 	return &noSpaceUpload{to: c}, nil
 }

@@ -177,7 +177,8 @@ func decodeManifest(b []byte) (*Manifest, error) {
 		return nil, failure.Errorf(failure.Corrupt, "cannot parse %s: %w", manifestFile, err)
 	}
 	if m.FormatVersion > newestManifestFormat {
-		return nil, failure.Errorf(failure.NewerFormat, "the backup has format %d, but this version supports only up to %d; use a newer version", m.FormatVersion, newestManifestFormat)
+		return nil, failure.Errorf(failure.NewerFormat,
+			"the backup has format %d, but this version supports only up to %d; use a newer version", m.FormatVersion, newestManifestFormat)
 	}
 	same := m
 	if want, err := same.encode(); err != nil || !bytes.Equal(b, want) {
@@ -189,8 +190,10 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if !clusterIDPattern.MatchString(m.ClusterID) { // the cluster ID is later used in a file name
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid cluster ID %q", manifestFile, m.ClusterID)
 	}
-	if m.FormatVersion != m.minFormatVersion() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
-		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid combination of format %d, compression %q and encryption %q", manifestFile, m.FormatVersion, m.Compression, m.Encryption)
+	if m.FormatVersion != m.minFormatVersion() || m.Compression != CompressionZstd && m.Compression != CompressionNone ||
+		m.Encryption != "" && m.Encryption != EncryptionAge {
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid combination of format %d, compression %q and encryption %q",
+			manifestFile, m.FormatVersion, m.Compression, m.Encryption)
 	}
 	return &m, nil
 }

@@ -202,7 +202,8 @@ func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, 
 		if time.Since(begin) >= leaderWaitTimeout {
 			keyspace, err := s.isKeyspaceEndpoint(ctx)
 			if keyspace {
-				err = failure.Errorf(failure.Unreachable, "no reachable member has a leader, so a backup of the keyspace could miss acknowledged writes")
+				err = failure.Errorf(failure.Unreachable,
+					"no reachable member has a leader, so a backup of the keyspace could miss acknowledged writes")
 			}
 			if err != nil {
 				return nil, errors.Join(err, s.client.Close())
@@ -270,7 +271,8 @@ func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) 
 		}
 	}
 	if best == nil {
-		return nil, failure.Errorf(memberFailureReason(errs...), "no member is available: %w", defaultToAllEndpointsFailedError(errors.Join(errs...)))
+		return nil, failure.Errorf(memberFailureReason(errs...), "no member is available: %w",
+			defaultToAllEndpointsFailedError(errors.Join(errs...)))
 	}
 	return best, nil
 }
@@ -321,7 +323,8 @@ func (s *sourceMember) waitUntilCaughtUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
 	var remote peer.Peer
-	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&remote)) // a linearizable read waits until the member has caught up
+	// A linearizable read waits until the member has caught up.
+	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&remote))
 	if err != nil {
 		return fmt.Errorf("the member failed to catch up with the cluster: %w", err)
 	}
@@ -349,7 +352,8 @@ func (s *sourceMember) openSnapshotStream(ctx context.Context, file string) (*sn
 	if err != nil {
 		return nil, err
 	}
-	if remote, ok := peer.FromContext(stream.Context()); s.linearizableReadAddr != "" && (!ok || remote.String() != s.linearizableReadAddr) {
+	if remote, ok := peer.FromContext(stream.Context()); s.linearizableReadAddr != "" &&
+		(!ok || remote.String() != s.linearizableReadAddr) {
 		return nil, errors.Join(errors.New("the connection was lost before the snapshot started"), in.close())
 	}
 	return in, nil
@@ -377,7 +381,8 @@ func (s *sourceMember) fetchHashAndKeyCount(ctx context.Context, rev, compactRev
 	if err != nil {
 		return 0, 0, translateCompactedError(err)
 	}
-	r, err := s.client.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(rev), clientv3.WithSerializable())
+	r, err := s.client.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(rev),
+		clientv3.WithSerializable())
 	if err != nil {
 		return 0, 0, translateCompactedError(err)
 	}

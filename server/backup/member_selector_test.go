@@ -99,7 +99,9 @@ func startLaggingPair(t *testing.T, leader uint64) (ahead string, current *clien
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ahead, current, &laggingMember{state: pb.NewMaintenanceClient(old.ActiveConnection()), cluster: st.Header.ClusterId, leader: leader}
+	return ahead, current, &laggingMember{
+		state: pb.NewMaintenanceClient(old.ActiveConnection()), cluster: st.Header.ClusterId, leader: leader,
+	}
 }
 
 // A backup contains all writes acknowledged before it started. It is therefore not taken from a lagging
@@ -146,14 +148,16 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	var first net.Conn
 	again := make(chan struct{})
 	dialsAgain := sync.OnceFunc(func() { close(again) })
-	c, err := newMemberSelector(ClusterConnection{dialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (conn net.Conn, err error) {
-		if first != nil {
-			dialsAgain()
-			return (&net.Dialer{}).DialContext(ctx, "tcp", strings.TrimPrefix(behindIt, "http://"))
-		}
-		first, err = (&net.Dialer{}).DialContext(ctx, "tcp", strings.TrimPrefix(ahead, "http://"))
-		return first, err
-	})}}, discardLogger)
+	c, err := newMemberSelector(
+		ClusterConnection{dialOptions: []grpc.DialOption{grpc.WithContextDialer(
+			func(ctx context.Context, _ string) (conn net.Conn, err error) {
+				if first != nil {
+					dialsAgain()
+					return (&net.Dialer{}).DialContext(ctx, "tcp", strings.TrimPrefix(behindIt, "http://"))
+				}
+				first, err = (&net.Dialer{}).DialContext(ctx, "tcp", strings.TrimPrefix(ahead, "http://"))
+				return first, err
+			})}}, discardLogger)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +171,8 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	}
 	_ = first.Close()
 	<-again // wait until the client has noticed the lost connection
-	if _, err := s.openSnapshotStream(t.Context(), filepath.Join(t.TempDir(), "snapshot")); err == nil || !strings.Contains(err.Error(), "the connection was lost before the snapshot started") {
+	if _, err := s.openSnapshotStream(t.Context(), filepath.Join(t.TempDir(), "snapshot")); err == nil ||
+		!strings.Contains(err.Error(), "the connection was lost before the snapshot started") {
 		t.Errorf("the snapshot of a member that lags behind: %v", err)
 	}
 }

@@ -73,7 +73,8 @@ func TestNoSpace(t *testing.T) {
 	endpoint, client := startMember(t, 200)
 	o := takeOptions(t, endpoint, "b", t.TempDir())
 	o.ScratchDir = mountSmallFS(t, "24")
-	o.Connection.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)} // only a snapshot without metadata is copied to the scratch directory
+	// Only a snapshot without metadata is copied to the scratch directory.
+	o.Connection.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)}
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a full scratch folder", err, failure.NoSpace)
 	o.Connection.Endpoints = []string{endpoint}
@@ -86,7 +87,8 @@ func TestNoSpace(t *testing.T) {
 	if left := listDir(t, volume); len(left) > 0 {
 		t.Errorf("the full volume keeps %v", left)
 	}
-	_, err = Verify(t.Context(), VerifyOptions{BackupName: "b", Source: o.Destination, RunRestoreTest: true, ScratchDir: volume, Logger: discardLogger})
+	_, err = Verify(t.Context(),
+		VerifyOptions{BackupName: "b", Source: o.Destination, RunRestoreTest: true, ScratchDir: volume, Logger: discardLogger})
 	wantReason(t, "a restore test in it", err, failure.NoSpace)
 }
 

@@ -102,9 +102,11 @@ func (t *backupWriter) freeSpaceForNameLock(ctx context.Context, earlier []strin
 func (t *backupWriter) checkNoNameConflict(files []string) error {
 	for _, file := range files {
 		if file == manifestFile {
-			return failure.Errorf(failure.AlreadyExists, "backup %q was created in %s by another process in the meantime", t.opts.BackupName, t.dest)
+			return failure.Errorf(failure.AlreadyExists,
+				"backup %q was created in %s by another process in the meantime", t.opts.BackupName, t.dest)
 		}
-		if other, ok := strings.CutPrefix(file, nameLockFilePrefix); ok && other != t.manifest.ClusterID && nameLockFilePattern.MatchString(file) {
+		if other, ok := strings.CutPrefix(file, nameLockFilePrefix); ok && other != t.manifest.ClusterID &&
+			nameLockFilePattern.MatchString(file) {
 			return failure.Errorf(failure.AlreadyExists, "cluster %s has already started backup %q in %s: use another name or prefix, "+
 				"or delete that backup if it is no longer running",
 				other, t.opts.BackupName, t.dest)
@@ -136,7 +138,8 @@ func (t *backupWriter) checkNameLockHeld(ctx context.Context) error {
 	if _, err := t.checkBackupAbsent(ctx); err != nil {
 		return err
 	}
-	return failure.Errorf(failure.Failed, "aborting because another process has started to take or delete backup %q in %s", t.opts.BackupName, t.dest)
+	return failure.Errorf(failure.Failed,
+		"aborting because another process has started to take or delete backup %q in %s", t.opts.BackupName, t.dest)
 }
 
 // checkBeforePublish is called just before an uploaded object becomes visible. It fails if this process has
@@ -206,7 +209,8 @@ func (t *backupWriter) releaseNameLock(ctx context.Context) error {
 // a lock file of that cluster, and none of another cluster.
 func checkNameLockOwner(locks []string, clusterID string) error {
 	if len(locks) == 0 {
-		return failure.Errorf(failure.WrongCluster, "cannot determine which cluster wrote these files: there is neither a manifest nor a lock file")
+		return failure.Errorf(failure.WrongCluster,
+			"cannot determine which cluster wrote these files: there is neither a manifest nor a lock file")
 	}
 	for _, file := range locks {
 		if err := failure.CheckClusterID(strings.TrimPrefix(file, nameLockFilePrefix), clusterID); err != nil {

@@ -161,7 +161,8 @@ func TestSecondProcessIsFaster(t *testing.T) {
 	if m == nil || stored == nil || m.ManifestSHA256 != stored.ManifestSHA256 {
 		t.Errorf("the first process returns %+v, stored is %+v", m, stored)
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(),
+		VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }
@@ -196,7 +197,8 @@ func TestSecondProcessStillRunning(t *testing.T) {
 		t.Errorf("the second process has stored %v, and %v is there", left, now)
 	}
 	take(t, endpoint, "b", dest, nil)
-	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(),
+		VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }
@@ -295,7 +297,8 @@ func TestCompleteBackupStays(t *testing.T) {
 	if m == nil {
 		t.Error("the backup does not say that it is complete")
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(),
+		VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }

@@ -196,13 +196,15 @@ func readObject(ctx context.Context, s destination.Store, m *Manifest, o backupO
 	}
 	var noKey *age.NoIdentityMatchError
 	if errors.As(err, &noKey) {
-		return failure.Errorf(failure.WrongKey, "cannot decrypt backup %q: no identity in --age-identity-file matches its recipients", m.Name)
+		return failure.Errorf(failure.WrongKey,
+			"cannot decrypt backup %q: no identity in --age-identity-file matches its recipients", m.Name)
 	}
 	if err != nil {
 		return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", o.name, err)
 	}
 	if plain.bytesRead != o.plainBytes || plain.sha256Hex() != o.plainSHA256 {
-		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 after decoding is %s, but the manifest has %s", o.name, plain.sha256Hex(), o.plainSHA256)
+		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 after decoding is %s, but the manifest has %s",
+			o.name, plain.sha256Hex(), o.plainSHA256)
 	}
 	return nil
 }

@@ -69,7 +69,9 @@ var legacyReservedFileNames = []string{
 
 // readBackupFileInventory determines which files in a backup's directory MetaStore wrote, by reading the lock
 // files and commit markers that list them. It also returns the names of the lock files.
-func readBackupFileInventory(ctx context.Context, s destination.Store, name string, files []string) (own backupFileInventory, locks []string, err error) {
+func readBackupFileInventory(
+	ctx context.Context, s destination.Store, name string, files []string,
+) (own backupFileInventory, locks []string, err error) {
 	for _, file := range files {
 		isLock := nameLockFilePattern.MatchString(file)
 		if !isLock && (!strings.HasPrefix(file, commitMarkerFile) || !backupFileNamePattern.MatchString(file)) {
@@ -186,7 +188,8 @@ func (o *backupFileInventory) attemptIDForFile(file string) (attempt string, ok 
 // manifest and the lock files, because the caller must delete those last. Their temporary files are reported
 // as owned.
 func (o *backupFileInventory) ownsFile(file string) bool {
-	if complete := tempFileSuffixPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || nameLockFilePattern.MatchString(complete)) {
+	if complete := tempFileSuffixPattern.ReplaceAllString(file, ""); complete != file &&
+		(complete == manifestFile || nameLockFilePattern.MatchString(complete)) {
 		return o.hasManifestOrMarker
 	}
 	_, ok := o.attemptIDForFile(file)

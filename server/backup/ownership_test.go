@@ -128,11 +128,13 @@ func TestLeftoversOfEarlierVersion(t *testing.T) {
 	for _, retry := range []bool{false, true} {
 		dest := t.TempDir()
 		dir := filepath.Join(dest, "b")
-		createUserFiles(t, dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst", "snapshot.db.part-3735928559", "keyspaces.tar-"+attempt+".zst.part-3735928559")
+		createUserFiles(t, dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst", "snapshot.db.part-3735928559",
+			"keyspaces.tar-"+attempt+".zst.part-3735928559")
 		write(t, filepath.Join(dir, nameLockFilePrefix+id), []byte(id+" "+attempt))
 		if retry {
 			m := take(t, endpoint, "b", dest, nil)
-			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshotObject().name), "snapshot.db.gz", "snapshot.db.zst")
+			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshotObject().name),
+				"snapshot.db.gz", "snapshot.db.zst")
 		}
 		if err := Delete(t.Context(), "b", destination.Location{URL: dest}, id); err != nil {
 			t.Error(err)

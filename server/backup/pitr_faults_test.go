@@ -128,7 +128,9 @@ func TestNewRecipientsTriggerBaseSnapshot(t *testing.T) {
 		o.Codec.AgeRecipientsFile, identity = newAgeKey(t)
 		f.start(o)
 		moment, _ := f.put(value)
-		wantPoint(t, f.dest, func(o *RestoreOptions) { o.RecoveryTarget.UseLatest, o.Codec.AgeIdentityFile = true, identity }, moment, map[string]string{"": currentKeys(t, f.client)})
+		wantPoint(t, f.dest, func(o *RestoreOptions) {
+			o.RecoveryTarget.UseLatest, o.Codec.AgeIdentityFile = true, identity
+		}, moment, map[string]string{"": currentKeys(t, f.client)})
 		if f.start(o); f.NeedsBaseSnapshot() {
 			t.Error("the same recipients get another copy")
 		}
@@ -193,7 +195,10 @@ func TestTenantDoesNotGetTheDefaultKeyspace(t *testing.T) {
 	must(t)(keyspaces.Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "tenant"}))
 	gone := f.flushedPoint()
 	must(t)(keyspaces.Undelete(t.Context(), &metastorepb.KeyspaceUndeleteRequest{Name: "tenant"}))
-	_, err := LoadIntoKeyspace(t.Context(), LoadOptions{BackupName: "all", Source: f.o.Destination, RecoveryTarget: pitr.RecoveryTarget{Time: gone}, Connection: l.asTenant("root"), ScratchDir: t.TempDir(), Logger: discardLogger})
+	_, err := LoadIntoKeyspace(t.Context(), LoadOptions{
+		BackupName: "all", Source: f.o.Destination, RecoveryTarget: pitr.RecoveryTarget{Time: gone},
+		Connection: l.asTenant("root"), ScratchDir: t.TempDir(), Logger: discardLogger,
+	})
 	wantReason(t, "a time at which the cluster had no other keyspace", err, failure.NoRecoveryPoint)
 }
 

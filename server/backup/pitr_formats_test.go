@@ -97,7 +97,8 @@ func TestCorruptArchive(t *testing.T) {
 			if write(t, files[1], b); b == nil {
 				must(t)(nil, os.Remove(files[1]))
 			}
-			_, err := VerifyArchive(t.Context(), VerifyOptions{BackupName: "all", Source: destination.Location{URL: dest}, Logger: discardLogger})
+			_, err := VerifyArchive(t.Context(),
+				VerifyOptions{BackupName: "all", Source: destination.Location{URL: dest}, Logger: discardLogger})
 			wantReason(t, "verify, "+name, err, c.verify)
 			for _, u := range []pitr.RecoveryTarget{{UseLatest: true}, {Time: longAgo.Add(5 * time.Second)}, {Revision: 4}} {
 				_, _, err = restoreUntil(t, dest, withTarget(u), nil)

@@ -113,7 +113,9 @@ func currentKeys(t *testing.T, c *clientv3.Client) string {
 
 // restoreUntil restores a recovery point and returns the formatted keys of each keyspace. If inspect is not
 // nil, it is called with the restored state.
-func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), inspect func(*state.Machine)) (map[string]string, *pitr.RecoveryPoint, error) {
+func restoreUntil(
+	t *testing.T, dest string, change func(*RestoreOptions), inspect func(*state.Machine),
+) (map[string]string, *pitr.RecoveryPoint, error) {
 	t.Helper()
 	o := restoreOptions("all", dest, filepath.Join(t.TempDir(), "data"))
 	change(&o)

@@ -60,7 +60,8 @@ func TestEachPointIsRestored(t *testing.T) {
 		case 3, 12:
 			clients["a"] = addKeyspace(t, endpoint, client, "a", 3)
 		case 9:
-			must(t)(metastorepb.NewKeyspacesClient(client.ActiveConnection()).Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "a"}))
+			must(t)(metastorepb.NewKeyspacesClient(client.ActiveConnection()).
+				Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "a"}))
 			delete(clients, "a")
 		}
 		keys := map[string]string{}
@@ -92,7 +93,9 @@ func TestEachPointIsRestored(t *testing.T) {
 	_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), nil)
 	wantReason(t, "without the key", err, failure.WrongKey)
 	for _, key := range []string{"", identity} {
-		done, err := VerifyArchive(t.Context(), VerifyOptions{BackupName: "all", Source: o.Destination, Codec: CodecOptions{AgeIdentityFile: key}, Logger: discardLogger})
+		done, err := VerifyArchive(t.Context(), VerifyOptions{
+			BackupName: "all", Source: o.Destination, Codec: CodecOptions{AgeIdentityFile: key}, Logger: discardLogger,
+		})
 		if err != nil || len(done.RecoveryWindows) != 1 || !done.RecoveryWindows[0].End.Equal(f.NewestRecoveryPointTime) {
 			t.Errorf("with the key %q, verify says %+v, %v; want one span until %s", key, done, err, f.NewestRecoveryPointTime)
 		}
@@ -174,7 +177,9 @@ func TestPointHasLeasesUsersAndSettings(t *testing.T) {
 		}
 	})
 	must(t)(nil, err)
-	done, err := VerifyArchive(t.Context(), VerifyOptions{BackupName: "all", Source: destination.Location{URL: dest}, RunRestoreTest: true, ScratchDir: t.TempDir(), Logger: discardLogger})
+	done, err := VerifyArchive(t.Context(), VerifyOptions{
+		BackupName: "all", Source: destination.Location{URL: dest}, RunRestoreTest: true, ScratchDir: t.TempDir(), Logger: discardLogger,
+	})
 	if err != nil || done.Manifest.VerificationMethod != VerifyByRestoreTest || done.Manifest.KeyspacesTar.KeyspaceCount != 1 {
 		t.Errorf("the restore test: %+v, %v", done, err)
 	}
@@ -206,8 +211,9 @@ func TestGap(t *testing.T) {
 	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), after, map[string]string{"": currentKeys(t, client)})
 	berlin := time.FixedZone("", 3600)
 	for wanted, nearest := range map[time.Time]string{
-		longAgo.Add(-time.Minute):                         "nearest recovery points: 2020-01-02T14:00:01.001Z",
-		longAgo.Add(time.Minute).In(berlin):               "nearest recovery points: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
+		longAgo.Add(-time.Minute): "nearest recovery points: 2020-01-02T14:00:01.001Z",
+		longAgo.Add(time.Minute).
+			In(berlin): "nearest recovery points: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
 		after.Add(pitr.MaxRecoveryPointLag + time.Second): "nearest recovery points: 2020-01-02T14:59:03.001Z",
 	} {
 		_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: wanted}), nil)
@@ -233,7 +239,10 @@ func TestTenantPointInTimeRestore(t *testing.T) {
 
 	load := func(from string, u pitr.RecoveryTarget) (value string, rev int64) {
 		t.Helper()
-		must(t)(LoadIntoKeyspace(t.Context(), LoadOptions{BackupName: "all", Source: destination.Location{URL: from}, RecoveryTarget: u, Connection: l.asTenant("root"), ScratchDir: t.TempDir(), Logger: discardLogger}))
+		must(t)(LoadIntoKeyspace(t.Context(), LoadOptions{
+			BackupName: "all", Source: destination.Location{URL: from}, RecoveryTarget: u,
+			Connection: l.asTenant("root"), ScratchDir: t.TempDir(), Logger: discardLogger,
+		}))
 		r, err := client.Get(t.Context(), "k")
 		must(t)(nil, err)
 		return string(r.Kvs[0].Value), r.Header.Revision
@@ -241,7 +250,8 @@ func TestTenantPointInTimeRestore(t *testing.T) {
 	if value, rev := load(ownDest, pitr.RecoveryTarget{Time: good}); value != "good" || rev <= 3 {
 		t.Errorf("the keyspace has %s at revision %d; want good at a higher revision than before", value, rev)
 	}
-	if i := slices.Index(l.endpoints, owner.config.Source.(*memberChangeFeed).currentMember.endpoint); i < len(l.nodes)-1 { // the tenant connects to the last member
+	// The tenant connects to the last member.
+	if i := slices.Index(l.endpoints, owner.config.Source.(*memberChangeFeed).currentMember.endpoint); i < len(l.nodes)-1 {
 		must(t)(nil, l.nodes[i].Stop(t.Context()))
 	}
 	after := owner.flushedPoint()
@@ -249,7 +259,8 @@ func TestTenantPointInTimeRestore(t *testing.T) {
 	if owner.Status().GapCount+tenant.Status().GapCount != 0 {
 		t.Errorf("there are gaps: %+v, %+v", owner.Status(), tenant.Status())
 	}
-	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: after}), after, map[string]string{"": "revision 1:", "tenant": currentKeys(t, client)})
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: after}), after,
+		map[string]string{"": "revision 1:", "tenant": currentKeys(t, client)})
 	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: bad}), bad, map[string]string{"": "revision 1:", "tenant": badKeys})
 	if value, _ := load(dest, pitr.RecoveryTarget{Revision: 3}); value != "bad" {
 		t.Errorf("revision 3 of the old history has %s", value)
@@ -285,7 +296,8 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	again := f.flushedPoint()
 	_, _, err = restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Revision: 4}), nil)
 	for _, choice := range []time.Time{before, again} {
-		if failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.Contains(err.Error(), "--until="+choice.Format(pitr.TargetTimeFormat)) {
+		if failure.ReasonOf(err) != failure.NoRecoveryPoint ||
+			!strings.Contains(err.Error(), "--until="+choice.Format(pitr.TargetTimeFormat)) {
 			t.Errorf("a revision of two histories: %v; want the choice %s", err, choice)
 		}
 	}
@@ -310,7 +322,8 @@ func TestRestoreThatKeepsTheClusterID(t *testing.T) {
 			f.clock = f.clock.Add(10 * time.Minute)
 			f.start(o)
 		}
-		wantPoint(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), f.flushedPoint(), map[string]string{"": currentKeys(t, client)})
+		wantPoint(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), f.flushedPoint(),
+			map[string]string{"": currentKeys(t, client)})
 	}
 }
 
@@ -332,7 +345,8 @@ func TestOldChangesAreDeleted(t *testing.T) {
 	oldest := len(moments) - 7
 	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
 	_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: moments[0]}), nil)
-	if from := f.Status().OldestRecoveryPointTime; failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.HasSuffix(err.Error(), from.Format(pitr.TargetTimeFormat)) {
+	if from := f.Status().OldestRecoveryPointTime; failure.ReasonOf(err) != failure.NoRecoveryPoint ||
+		!strings.HasSuffix(err.Error(), from.Format(pitr.TargetTimeFormat)) {
 		t.Errorf("the first moment: %v; want that %s is the nearest", err, from)
 	}
 

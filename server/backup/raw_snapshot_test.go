@@ -16,7 +16,9 @@ func TestVerifyRawSnapshot(t *testing.T) {
 	m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec.Compression = CompressionNone })
 	whole := read(t, filepath.Join(dest, m.snapshotObject().name))
 	verify := func(name string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{BackupName: name, Source: destination.Location{URL: dest}, IsEtcdSnapshot: true, ScratchDir: t.TempDir(), Logger: discardLogger})
+		return Verify(t.Context(), VerifyOptions{
+			BackupName: name, Source: destination.Location{URL: dest}, IsEtcdSnapshot: true, ScratchDir: t.TempDir(), Logger: discardLogger,
+		})
 	}
 	got, err := verify(m.snapshotObject().name)
 	if err != nil || got.Revision != m.Revision || got.VerificationMethod != VerifyByChecksum {
@@ -32,6 +34,9 @@ func TestVerifyRawSnapshot(t *testing.T) {
 	wantReason(t, "a flipped bit", err, failure.Corrupt)
 	_, err = verify("none.db")
 	wantReason(t, "no file", err, failure.NotFound)
-	_, err = Verify(t.Context(), VerifyOptions{BackupName: "flipped.db", Source: destination.Location{URL: dest}, IsEtcdSnapshot: true, RunRestoreTest: true, Logger: discardLogger})
+	_, err = Verify(t.Context(), VerifyOptions{
+		BackupName: "flipped.db", Source: destination.Location{URL: dest}, IsEtcdSnapshot: true, RunRestoreTest: true,
+		Logger: discardLogger,
+	})
 	wantReason(t, "a restore test of it", err, failure.InvalidArgument)
 }

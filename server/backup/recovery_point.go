@@ -62,7 +62,9 @@ type replayedRecoveryPoint struct {
 }
 
 // replayArchive replays a change archive up to the point that the query selects. The caller must close the result.
-func replayArchive(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger) (*replayedRecoveryPoint, error) {
+func replayArchive(
+	ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger,
+) (*replayedRecoveryPoint, error) {
 	contents, err := a.Replay(ctx, g, clusterID, o, logger)
 	if err != nil {
 		return nil, err
@@ -119,7 +121,8 @@ func (r *replayedRecoveryPoint) writeSnapshots(ctx context.Context, file, dir st
 				return nil, failure.WrapLocalIOError("create directory", err)
 			}
 			other := newKeyspaceTarEntry(name, k.Position.Id, k.Description.GetSettings())
-			other.Revision, other.CompactRevision, other.snapshotPath = parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
+			other.Revision, other.CompactRevision, other.snapshotPath =
+				parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
 			file, others = other.snapshotPath, append(others, other)
 		}
 		if err := etcdsnap.WriteKeyspaceSnapshot(ctx, file, parts); err != nil {
@@ -136,8 +139,11 @@ const replayGCPercent = 50
 
 // extractRecoveryPoint replays a change archive to a recovery point, and writes the same snapshot files that a backup
 // of that point would contain.
-func extractRecoveryPoint(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID, file, dir string, logger *slog.Logger) (done *RestoreResult, others []keyspaceTarEntry, err error) {
-	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // if calls overlap, only the first one resets GOGC to its original value
+func extractRecoveryPoint(
+	ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID, file, dir string, logger *slog.Logger,
+) (done *RestoreResult, others []keyspaceTarEntry, err error) {
+	// If calls overlap, only the first one resets GOGC to its original value.
+	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent {
 		defer debug.SetGCPercent(old)
 	}
 	// Return the memory used for the replay to the OS. The caller builds a data directory next, which

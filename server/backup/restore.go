@@ -85,11 +85,14 @@ type restorer struct {
 }
 
 func newRestorer(o RestoreOptions) (*restorer, error) {
-	if err := errors.Join(validateClusterID(o.ExpectedClusterID), validateSourceName(o.BackupName), validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot), validateTargetKeyspace(o.RecoveryTarget, o.TargetRevisionKeyspace)); err != nil {
+	if err := errors.Join(validateClusterID(o.ExpectedClusterID), validateSourceName(o.BackupName),
+		validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot),
+		validateTargetKeyspace(o.RecoveryTarget, o.TargetRevisionKeyspace)); err != nil {
 		return nil, err
 	}
 	if o.IsEtcdSnapshot && o.ExpectedClusterID != "" {
-		return nil, failure.Errorf(failure.InvalidArgument, "--cluster-id cannot be used with --etcd-snapshot: a snapshot file contains no cluster ID")
+		return nil, failure.Errorf(failure.InvalidArgument,
+			"--cluster-id cannot be used with --etcd-snapshot: a snapshot file contains no cluster ID")
 	}
 	r := &restorer{opts: o}
 	var err error
@@ -158,12 +161,15 @@ func (r *restorer) buildDataDir(ctx context.Context, file string, check etcdsnap
 	}
 	done.Revision = max(c.Revision, 1) + int64(r.opts.RevisionBump)
 	err = storage.Restore(ctx, r.opts.MemberConfig, storage.RestoreOptions{
-		SnapshotPath: file, HashCheck: etcdsnap.HashVerifiedByCaller, RevisionBumpAmount: r.opts.RevisionBump, AdditionalKeyspaces: toRestoredKeyspaces(r.extractedKeyspaces), MaxFeatureLevel: r.opts.MaxFeatureLevel,
+		SnapshotPath: file, HashCheck: etcdsnap.HashVerifiedByCaller, RevisionBumpAmount: r.opts.RevisionBump,
+		AdditionalKeyspaces: toRestoredKeyspaces(r.extractedKeyspaces), MaxFeatureLevel: r.opts.MaxFeatureLevel,
 	})
 	if err != nil {
 		return r.withFailureReason(err)
 	}
-	return r.dirSwap.writeRestoreRecord(restoreRecord{Result: *done, Args: r.args, SnapshotFingerprint: r.snapshotFingerprint, InitialAuthAndLeaseSummary: &counters})
+	return r.dirSwap.writeRestoreRecord(restoreRecord{
+		Result: *done, Args: r.args, SnapshotFingerprint: r.snapshotFingerprint, InitialAuthAndLeaseSummary: &counters,
+	})
 }
 
 func (r *restorer) withFailureReason(err error) error {
@@ -195,7 +201,10 @@ func (r *restorer) prepareSnapshot(ctx context.Context) (string, *RestoreResult,
 	}
 	if r.opts.RecoveryTarget.IsSet() {
 		var done *RestoreResult
-		done, r.extractedKeyspaces, err = extractRecoveryPoint(ctx, pitr.Archive{Store: r.sourceStore, Name: r.opts.BackupName, AgeIdentities: keys}, pitr.NewRecoveryQuery(r.opts.RecoveryTarget, r.opts.TargetRevisionKeyspace, false), r.opts.ExpectedClusterID, r.dirSwap.snapshotPath, r.dirSwap.keyspacesDir, r.opts.Logger)
+		done, r.extractedKeyspaces, err = extractRecoveryPoint(ctx, pitr.Archive{
+			Store: r.sourceStore, Name: r.opts.BackupName, AgeIdentities: keys,
+		}, pitr.NewRecoveryQuery(r.opts.RecoveryTarget, r.opts.TargetRevisionKeyspace, false),
+			r.opts.ExpectedClusterID, r.dirSwap.snapshotPath, r.dirSwap.keyspacesDir, r.opts.Logger)
 		return r.dirSwap.snapshotPath, done, etcdsnap.HashVerifiedByCaller, err
 	}
 	m, err := findManifest(ctx, r.sourceStore, r.opts.BackupName, r.opts.ExpectedClusterID)

@@ -137,7 +137,8 @@ func (s *restoreRecord) inferLegacyArgs(o RestoreOptions, requested restoreArgs)
 		if !o.RecoveryTarget.Time.IsZero() && o.RecoveryTarget.Time.Before(until.Time) {
 			first["--until"] = formatTargetTime(until.Time)
 		}
-	case !o.RecoveryTarget.UseLatest && (o.RecoveryTarget.Time.Before(until.Time) || o.RecoveryTarget.Time.Sub(until.Time) > pitr.MaxRecoveryPointLag):
+	case !o.RecoveryTarget.UseLatest &&
+		(o.RecoveryTarget.Time.Before(until.Time) || o.RecoveryTarget.Time.Sub(until.Time) > pitr.MaxRecoveryPointLag):
 		first["--until"] = formatTargetTime(until.Time)
 	}
 	if o.TargetRevisionKeyspace != "" {

@@ -32,7 +32,8 @@ func (r *restorer) handleRepeatedRestore(ctx context.Context, first *restoreReco
 			"replaced since; undo that restore, or use a different --once ID",
 			r.opts.RestoreID, r.dirSwap.dataDir, first.Result.Revision, r.opts.BackupName, r.sourceStore)
 	}
-	r.opts.Logger.Info("nothing to do: this restore has already completed", "once", r.opts.RestoreID, "data-dir", r.dirSwap.dataDir, "source", r.opts.BackupName, "revision", first.Result.Revision)
+	r.opts.Logger.Info("nothing to do: this restore has already completed", "once", r.opts.RestoreID, "data-dir",
+		r.dirSwap.dataDir, "source", r.opts.BackupName, "revision", first.Result.Revision)
 	return &first.Result, r.dirSwap.removeWorkDir()
 }
 
@@ -64,7 +65,8 @@ func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) 
 func snapshotFingerprint(source io.Reader, size int64) string {
 	tail, n := make([]byte, sha256.Size), 0
 	if at, ok := source.(io.ReaderAt); ok {
-		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0)) // a read error is ignored here, because the restore reports it later when it reads the whole file
+		// A read error is ignored here, because the restore reports it later when it reads the whole file.
+		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0))
 	}
 	return fmt.Sprintf("%d:%x", size, tail[:n])
 }

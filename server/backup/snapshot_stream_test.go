@@ -89,10 +89,14 @@ func (r *relay) Export(q *metastorepb.KeyspaceExportRequest, to grpc.ServerStrea
 	if err != nil {
 		return err
 	}
-	return forwardStream(r, from, to, func(p *metastorepb.KeyspaceExportResponse) error { return r.export(p.Blob, p.RemainingBytes) }, r.export != nil)
+	return forwardStream(r, from, to, func(p *metastorepb.KeyspaceExportResponse) error {
+		return r.export(p.Blob, p.RemainingBytes)
+	}, r.export != nil)
 }
 
-func forwardStream[T any](r *relay, from grpc.ServerStreamingClient[T], to grpc.ServerStreamingServer[T], change func(*T) error, changes bool) error {
+func forwardStream[T any](
+	r *relay, from grpc.ServerStreamingClient[T], to grpc.ServerStreamingServer[T], change func(*T) error, changes bool,
+) error {
 	for first := true; ; first = false {
 		part, err := from.Recv()
 		if err == nil && changes {
@@ -168,7 +172,10 @@ func TestBackupStreams(t *testing.T) {
 		if m.KeyCount != 50 || m.KVHash == 0 || m.KeyspacesTar.KeyspaceCount != 2 {
 			t.Errorf("silent %v: the manifest is %+v", etcd, m)
 		}
-		v := VerifyOptions{BackupName: "b", Source: o.Destination, RunRestoreTest: true, Codec: CodecOptions{AgeIdentityFile: identity}, ScratchDir: t.TempDir(), Logger: discardLogger}
+		v := VerifyOptions{
+			BackupName: "b", Source: o.Destination, RunRestoreTest: true,
+			Codec: CodecOptions{AgeIdentityFile: identity}, ScratchDir: t.TempDir(), Logger: discardLogger,
+		}
 		if _, err := Verify(t.Context(), v); err != nil {
 			t.Errorf("silent %v: %v", etcd, err)
 		}
@@ -199,7 +206,8 @@ func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 				_, err := Take(t.Context(), o)
 				wantReason(t, "the only member fails", err, failure.Unreachable)
 				if left := listDir(t, dest); len(left) > 0 { // deleteIncompleteBackup may keep the name lock
-					if left = listDir(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], nameLockFilePrefix) {
+					if left = listDir(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 ||
+						!strings.HasPrefix(left[0], nameLockFilePrefix) {
 						t.Errorf("it leaves %v", left)
 					}
 				}
@@ -257,7 +265,8 @@ func TestSnapshotWithWrongSize(t *testing.T) {
 		if (err == nil) != tc.whole {
 			t.Errorf("%q with %d bytes after the first part: %v", tc.parts, tc.remaining, err)
 		}
-		if tc.whole && (int64(len(all)) != in.sizeBytes || in.Revision != 5 || in.Compaction.ScheduledRev != -1 || in.RaftIndex != 7 || in.RaftTerm != 2) {
+		if tc.whole && (int64(len(all)) != in.sizeBytes || in.Revision != 5 || in.Compaction.ScheduledRev != -1 ||
+			in.RaftIndex != 7 || in.RaftTerm != 2) {
 			t.Errorf("%d bytes are received of %+v", len(all), in)
 		}
 	}
@@ -311,7 +320,9 @@ func TestKeyspaceDeletedDuringBackup(t *testing.T) {
 		t.Errorf("the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "b")))
 	}
 	addKeyspace(t, endpoint, client, "a", 5)
-	if m := take(t, gone, "c", dest, func(o *TakeOptions) { o.VerificationMethod = VerifyByRestoreTest }); m.KeyspacesTar.KeyspaceCount != 1 {
+	if m := take(t, gone, "c", dest, func(o *TakeOptions) {
+		o.VerificationMethod = VerifyByRestoreTest
+	}); m.KeyspacesTar.KeyspaceCount != 1 {
 		t.Errorf("the manifest is %+v", m)
 	}
 }

@@ -83,12 +83,14 @@ func (t *backupWriter) checkBackupAbsent(ctx context.Context) (*Manifest, error)
 	case failure.NotFound:
 		return nil, nil
 	case failure.NewerFormat, failure.Corrupt:
-		return nil, failure.Errorf(failure.AlreadyExists, "%q already exists in %s and is not a readable backup: %w", t.opts.BackupName, t.dest, err)
+		return nil, failure.Errorf(failure.AlreadyExists, "%q already exists in %s and is not a readable backup: %w",
+			t.opts.BackupName, t.dest, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = failure.Errorf(failure.AlreadyExists, "backup %q already exists in %s (cluster %s, created at %s)", t.opts.BackupName, t.dest, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
+	err = failure.Errorf(failure.AlreadyExists, "backup %q already exists in %s (cluster %s, created at %s)",
+		t.opts.BackupName, t.dest, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
 	if failure.CheckClusterID(m.ClusterID, t.opts.ExpectedClusterID) != nil {
 		return nil, err // omit the manifest, so that the caller does not mistake it for a backup of this cluster
 	}
@@ -129,9 +131,11 @@ type backupWriter struct {
 
 func newBackupWriter(o TakeOptions) (*backupWriter, error) {
 	if o.VerificationMethod != "" && o.VerificationMethod != VerifyByChecksum && o.VerificationMethod != VerifyByRestoreTest {
-		return nil, failure.Errorf(failure.InvalidArgument, "--verify=%s is not valid: expected checksum or restore-test", o.VerificationMethod)
+		return nil, failure.Errorf(failure.InvalidArgument,
+			"--verify=%s is not valid: expected checksum or restore-test", o.VerificationMethod)
 	}
-	if err := errors.Join(validateNewName(o.BackupName), validateClusterID(o.ExpectedClusterID), o.Connection.validate(), o.Codec.validate()); err != nil {
+	if err := errors.Join(validateNewName(o.BackupName), validateClusterID(o.ExpectedClusterID),
+		o.Connection.validate(), o.Codec.validate()); err != nil {
 		return nil, err
 	}
 	t := &backupWriter{opts: o, manifest: Manifest{Name: o.BackupName, Compression: o.Codec.Compression}}
@@ -145,7 +149,8 @@ func newBackupWriter(o TakeOptions) (*backupWriter, error) {
 	if len(t.ageRecipients) > 0 {
 		t.manifest.Encryption = EncryptionAge
 		if o.VerificationMethod == VerifyByRestoreTest && len(t.ageIdentities) == 0 {
-			return nil, failure.Errorf(failure.InvalidArgument, "--verify=restore-test requires --age-identity-file for an encrypted backup")
+			return nil, failure.Errorf(failure.InvalidArgument,
+				"--verify=restore-test requires --age-identity-file for an encrypted backup")
 		}
 	}
 	if t.dest, err = o.Destination.Open(); err != nil {
@@ -230,7 +235,9 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 	if err := t.checkMemberClusterID(s); err != nil {
 		return err
 	}
-	if t.nameLockPath == "" { // lock the backup's name before requesting the snapshot, so that a slow destination does not keep the snapshot open
+	// Lock the backup's name before requesting the snapshot, so that a slow destination does not keep the snapshot
+	// open.
+	if t.nameLockPath == "" {
 		t.manifest.ClusterID = s.clusterID()
 		if err := t.acquireNameLock(ctx); err != nil {
 			return err
@@ -257,7 +264,8 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 		err = h.wait() // wait for HashKV before uploading, because a HashKV failure cancels only the member's stream, not a local file read
 	}
 	if err == nil {
-		t.manifest.StoredBytes, t.manifest.StoredSHA256, err = t.uploadObject(ctx, snapshotFile, &eofHookReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
+		t.manifest.StoredBytes, t.manifest.StoredSHA256, err = t.uploadObject(ctx, snapshotFile,
+			&eofHookReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
 	_ = h.wait() // wait for the HashKV goroutine to exit; its error was handled above
@@ -317,7 +325,8 @@ func (h *hashKVResult) wait() error {
 // checkMemberClusterID returns an error if the member belongs to a different cluster than the backup.
 func (t *backupWriter) checkMemberClusterID(s *sourceMember) error {
 	if t.nameLockPath != "" && s.clusterID() != t.manifest.ClusterID {
-		return failure.Errorf(failure.WrongCluster, "%s belongs to cluster %s, but the other members belong to cluster %s", s.endpoint, s.clusterID(), t.manifest.ClusterID)
+		return failure.Errorf(failure.WrongCluster, "%s belongs to cluster %s, but the other members belong to cluster %s",
+			s.endpoint, s.clusterID(), t.manifest.ClusterID)
 	}
 	if err := failure.CheckClusterID(s.clusterID(), t.opts.ExpectedClusterID); err != nil {
 		return fmt.Errorf("%s: %w", s.endpoint, err)
@@ -338,7 +347,9 @@ func inspectSnapshot(file string, check etcdsnap.HashCheck) (c etcdsnap.Snapshot
 // uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes, and returns
 // the size and SHA-256 of the stored object. Before returning, it calls stop, which must unblock any pending
 // Read on r.
-func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (sizeBytes int64, sha256Hex string, err error) {
+func (t *backupWriter) uploadObject(
+	ctx context.Context, file string, r io.Reader, maxBytes int64, stop func(),
+) (sizeBytes int64, sha256Hex string, err error) {
 	encoded := newEncodingReader(r, t.opts.Codec.Compression, t.ageRecipients)
 	defer func() { _ = encoded.Close() }() // Put has already read the pipe to the end or failed
 	defer stop()
@@ -364,7 +375,9 @@ func (t *backupWriter) verifyUploadedBackup(ctx context.Context) error {
 	if t.opts.VerificationMethod == "" {
 		return nil
 	}
-	v := backupVerifier{sourceStore: t.dest, manifest: &t.manifest, ageIdentities: t.ageIdentities, scratch: t.scratch, logger: t.opts.Logger}
+	v := backupVerifier{
+		sourceStore: t.dest, manifest: &t.manifest, ageIdentities: t.ageIdentities, scratch: t.scratch, logger: t.opts.Logger,
+	}
 	return v.verify(ctx, t.opts.VerificationMethod)
 }
 

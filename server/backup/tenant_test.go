@@ -160,7 +160,8 @@ func TestTenantBacksUpItsKeyspace(t *testing.T) {
 			if _, err := Restore(t.Context(), o); err != nil {
 				t.Fatal(err)
 			}
-			if r := checkDataDir(t, o.MemberConfig.DataDir); r.KeyCount != b.KeyCount || r.Revision != b.Revision || r.KVHash != b.KVHash || len(r.Keyspaces) > 0 {
+			if r := checkDataDir(t, o.MemberConfig.DataDir); r.KeyCount != b.KeyCount || r.Revision != b.Revision ||
+				r.KVHash != b.KVHash || len(r.Keyspaces) > 0 {
 				t.Errorf("%s is restored as %+v", name, r)
 			}
 		}

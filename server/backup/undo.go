@@ -65,7 +65,8 @@ func (s *dataDirSwap) undoRestore() error {
 		return err
 	}
 	if record != nil && record.ReplacedDataDir && !before {
-		return failure.Errorf(failure.Failed, "cannot undo restore %s: it was finished, and the previous data directory has been deleted", s.restoreID)
+		return failure.Errorf(failure.Failed,
+			"cannot undo restore %s: it was finished, and the previous data directory has been deleted", s.restoreID)
 	}
 	if record != nil {
 		if err := s.moveRestoredDirAside(); err != nil {
@@ -137,7 +138,8 @@ func (s *dataDirSwap) describeRetainedRestoredDir() (string, error) {
 	if !old { // without a previous data directory, "backup finish" refuses to delete this one, so do not suggest it
 		advice = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
-	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.retainedAfterUndoDir, humanize.IBytes(uint64(bytes)), advice), nil
+	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s",
+		s.retainedAfterUndoDir, humanize.IBytes(uint64(bytes)), advice), nil
 }
 
 // describeRetainedUserFiles returns a message that lists the user's files that prevented an old data
@@ -145,8 +147,10 @@ func (s *dataDirSwap) describeRetainedRestoredDir() (string, error) {
 func (s *dataDirSwap) describeRetainedUserFiles() string {
 	for _, dir := range []string{s.discardedDataDir, s.discardedAfterUndoDir} {
 		owned, foreign, err := s.splitEntriesByOwner(dir)
-		if err == nil && len(foreign) > 0 && (slices.Contains(owned, s.replacedDirMarkerName()) || slices.Contains(owned, restoreRecordFile)) {
-			return fmt.Sprintf("%s was not deleted because it contains files that do not belong to MetaStore: %s; delete it when you no longer need them", dir, strings.Join(foreign, ", "))
+		if err == nil && len(foreign) > 0 &&
+			(slices.Contains(owned, s.replacedDirMarkerName()) || slices.Contains(owned, restoreRecordFile)) {
+			return fmt.Sprintf("%s was not deleted because it contains files that do not belong to MetaStore: %s; "+
+				"delete it when you no longer need them", dir, strings.Join(foreign, ", "))
 		}
 	}
 	return ""
@@ -173,7 +177,8 @@ func (s *dataDirSwap) removeDirRetainedByUndo() error {
 		return err
 	}
 	if !deletionStarted || !exists {
-		return failure.Errorf(failure.Failed, "data directory %s was not created by restore %s; nothing was deleted", s.dataDir, s.restoreID)
+		return failure.Errorf(failure.Failed, "data directory %s was not created by restore %s; nothing was deleted",
+			s.dataDir, s.restoreID)
 	}
 	return s.removeDirIfCreatedByRestore(s.discardedAfterUndoDir)
 }
@@ -196,7 +201,8 @@ func (s *dataDirSwap) finishRestore() error {
 		}
 	}
 	_, isDir, err := s.listDir(s.discardedDataDir)
-	if isDir && record.ReplacedDataDir && record.Args == nil { // older versions did not mark the replaced directory, so add the marker file that the deletion requires
+	// Older versions did not mark the replaced directory, so add the marker file that the deletion requires.
+	if isDir && record.ReplacedDataDir && record.Args == nil {
 		err = s.createMarkerFile(s.discardedDataDir, s.replacedDirMarkerName())
 	}
 	if err == nil {
@@ -222,11 +228,14 @@ func mayHaveClientWrites(dir string, record *restoreRecord) bool {
 	case !r.Bootstrapped:
 		return false
 	}
-	if c := record.InitialAuthAndLeaseSummary; c != nil && (authRevision > max(c.AuthRevision, 1) || r.AuthEnabled != c.AuthEnabled || r.LeaseCount > c.LeaseCount) {
+	if c := record.InitialAuthAndLeaseSummary; c != nil &&
+		(authRevision > max(c.AuthRevision, 1) || r.AuthEnabled != c.AuthEnabled || r.LeaseCount > c.LeaseCount) {
 		return true
 	}
 	for _, k := range r.Keyspaces {
-		if k.Revision > max(k.CompactRevision, 1) { // A revision above the compact revision suggests a write. Without --bump-revision, which compacts, this can be a false positive, which only retains the directory.
+		// A revision above the compact revision suggests a write. Without --bump-revision, which compacts, this can be
+		// a false positive, which only retains the directory.
+		if k.Revision > max(k.CompactRevision, 1) {
 			return true
 		}
 	}

@@ -132,7 +132,8 @@ func TestUndoKeepsChangedRolesAndLeases(t *testing.T) {
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	for change, use := range map[string]func(*clientv3.Client) error{
-		"": func(*clientv3.Client) error { return nil }, "role": func(c *clientv3.Client) error { return addRole(c, "new") }, "lease": grant,
+		"":     func(*clientv3.Client) error { return nil },
+		"role": func(c *clientv3.Client) error { return addRole(c, "new") }, "lease": grant,
 	} {
 		k := newSwapFixture(t, dest, true)
 		k.mustRestore()

@@ -117,7 +117,10 @@ func (v *backupVerifier) verifyRawSnapshot(ctx context.Context, o VerifyOptions)
 	if err != nil {
 		return nil, replaceTempPathInError(failure.WrapSnapshotFileError(err), file, v.sourceStore, o.BackupName)
 	}
-	return &Manifest{Name: o.BackupName, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, VerificationMethod: VerifyByChecksum}, nil
+	return &Manifest{
+		Name: o.BackupName, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size,
+		VerificationMethod: VerifyByChecksum,
+	}, nil
 }
 
 // fetchRawSnapshot returns the local path and the size of a raw snapshot file. A file in a bucket is first
@@ -273,7 +276,8 @@ func checkSnapshotMatchesManifest(m *Manifest, file string) error {
 	if err != nil {
 		return failure.WrapSnapshotFileError(err)
 	}
-	if max(c.Revision, 1) != m.Revision || max(c.Compaction.ScheduledRev, 0) != m.CompactRevision || c.RaftIndex != m.RaftIndex || c.RaftTerm != m.RaftTerm {
+	if max(c.Revision, 1) != m.Revision || max(c.Compaction.ScheduledRev, 0) != m.CompactRevision ||
+		c.RaftIndex != m.RaftIndex || c.RaftTerm != m.RaftTerm {
 		return failure.Errorf(failure.Corrupt, "backup %q does not match its manifest: the snapshot has revision %d, compact "+
 			"revision %d, Raft index %d and term %d",
 			m.Name, c.Revision, c.Compaction.ScheduledRev, c.RaftIndex, c.RaftTerm)

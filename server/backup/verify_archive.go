@@ -12,7 +12,8 @@ import (
 // VerifyArchive verifies a whole change archive, or only the part that a recovery target needs. It fails with
 // NotFound if no change archive has that name.
 func VerifyArchive(ctx context.Context, o VerifyOptions) (*RestoreResult, error) {
-	if err := errors.Join(validateSourceName(o.BackupName), validateClusterID(o.ExpectedClusterID), validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot)); err != nil {
+	if err := errors.Join(validateSourceName(o.BackupName), validateClusterID(o.ExpectedClusterID),
+		validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot)); err != nil {
 		return nil, err
 	}
 	a := pitr.Archive{Name: o.BackupName}
@@ -33,7 +34,8 @@ func VerifyArchive(ctx context.Context, o VerifyOptions) (*RestoreResult, error)
 		}
 		return runRecoveryPointRestoreTest(ctx, a, o)
 	case o.RecoveryTarget.IsSet():
-		r, err := replayArchive(ctx, a, pitr.NewRecoveryQuery(o.RecoveryTarget, o.TargetKeyspace, o.OnlyTargetKeyspace), o.ExpectedClusterID, changefeed.ReplayerOptions{TempDir: o.ScratchDir, TrackSizesOnly: true}, o.Logger)
+		r, err := replayArchive(ctx, a, pitr.NewRecoveryQuery(o.RecoveryTarget, o.TargetKeyspace, o.OnlyTargetKeyspace),
+			o.ExpectedClusterID, changefeed.ReplayerOptions{TempDir: o.ScratchDir, TrackSizesOnly: true}, o.Logger)
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +55,8 @@ func runRecoveryPointRestoreTest(ctx context.Context, a pitr.Archive, o VerifyOp
 	}
 	defer scratch.remove(o.Logger)
 	file := filepath.Join(scratch.path, snapshotFile)
-	done, others, err := extractRecoveryPoint(ctx, a, pitr.NewRecoveryQuery(o.RecoveryTarget, o.TargetKeyspace, o.OnlyTargetKeyspace), o.ExpectedClusterID, file, filepath.Join(scratch.path, "keyspaces"), o.Logger)
+	done, others, err := extractRecoveryPoint(ctx, a, pitr.NewRecoveryQuery(o.RecoveryTarget, o.TargetKeyspace, o.OnlyTargetKeyspace),
+		o.ExpectedClusterID, file, filepath.Join(scratch.path, "keyspaces"), o.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +65,7 @@ func runRecoveryPointRestoreTest(ctx context.Context, a pitr.Archive, o VerifyOp
 	if err != nil {
 		return nil, err
 	}
-	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest // a replay renumbers the database rows, so there is no expected hash; only the other fields are compared
+	// A replay renumbers the database rows, so there is no expected hash; only the other fields are compared.
+	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest
 	return done, v.compareWithManifest(got)
 }

@@ -20,12 +20,16 @@ const testMemberReadyTimeout = time.Minute
 
 // runTestMember restores verified snapshots into dir, starts a temporary member on it, and returns a summary
 // of the default keyspace. It also reads all other keyspaces.
-func runTestMember(ctx context.Context, file string, others []keyspaceTarEntry, dir string, revision int64, logger *slog.Logger) (h keyspaceSummary, err error) {
+func runTestMember(
+	ctx context.Context, file string, others []keyspaceTarEntry, dir string, revision int64, logger *slog.Logger,
+) (h keyspaceSummary, err error) {
 	c, err := testMemberConfig(dir, logger)
 	if err != nil {
 		return h, err
 	}
-	if err := storage.Restore(ctx, c, storage.RestoreOptions{SnapshotPath: file, HashCheck: etcdsnap.HashVerifiedByCaller, AdditionalKeyspaces: toRestoredKeyspaces(others)}); err != nil {
+	if err := storage.Restore(ctx, c, storage.RestoreOptions{
+		SnapshotPath: file, HashCheck: etcdsnap.HashVerifiedByCaller, AdditionalKeyspaces: toRestoredKeyspaces(others),
+	}); err != nil {
 		return h, err
 	}
 	n, err := node.Start(ctx, c)

@@ -111,7 +111,9 @@ func (n *Node) stopIfPeerUnknown(id uint64) {
 	err := n.dataDir.UpdateMetadata(func(marker *datadir.MemberMetadata) error {
 		m := n.firstGroupDriver.Machine()
 		if _, known := m.Member(id); !marker.BootstrappedAsSingleMember || known || m.IsMemberRemoved(id) || len(m.Members()) > 1 {
-			return nil // Nothing indicates that this member has lost its data. In particular, a removed peer may have sent its request before its removal.
+			// Nothing indicates that this member has lost its data. In particular, a removed peer may have sent its
+			// request before its removal.
+			return nil
 		}
 		if !marker.IsInitialized {
 			// Stop the driver while holding the metadata lock, so that markDataDirInitialized sees the
@@ -206,7 +208,8 @@ type peerClusterInfoReply struct {
 func (n *Node) waitUntilPeersConfirmFirstStart(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
 	q := priorStartChecker{
 		node: n, dialer: dialer, admissionDecider: admission.NewDecider(len(n.bootstrapIdentity.InitialMembers)),
-		peerURLsByID: map[uint64][]string{}, requestInFlightByMemberID: map[uint64]bool{}, replyCh: make(chan peerClusterInfoReply), lastErrByMemberID: map[uint64]error{},
+		peerURLsByID: map[uint64][]string{}, requestInFlightByMemberID: map[uint64]bool{},
+		replyCh: make(chan peerClusterInfoReply), lastErrByMemberID: map[uint64]error{},
 	}
 	for _, m := range n.bootstrapIdentity.InitialMembers {
 		q.addPeerURLs(m.ID, m.PeerURLs)
@@ -308,7 +311,9 @@ func (q *priorStartChecker) recordResponse(from uint64, info peer.ClusterInfo) e
 		if err != nil || responder.MemberID == self {
 			return fmt.Errorf("unexpected member %q responded at this URL", responder.MemberID)
 		}
-		from, a = id, admission.Response{HasEmptyLog: responder.HasEmptyLog, IsLeader: responder.IsLeader, Term: responder.Term, RequesterWasRemoved: true}
+		from, a = id, admission.Response{
+			HasEmptyLog: responder.HasEmptyLog, IsLeader: responder.IsLeader, Term: responder.Term, RequesterWasRemoved: true,
+		}
 	}
 	for _, m := range info.Members {
 		if !m.IsLearner {
@@ -343,5 +348,6 @@ func (q *priorStartChecker) logUnresponsivePeers() {
 		return
 	}
 	slices.Sort(missing)
-	q.node.cfg.Logger.Warn("this member's data directory is empty; waiting for enough peers to confirm that it has not started before", "missing", missing)
+	q.node.cfg.Logger.Warn("this member's data directory is empty; waiting for enough peers to confirm that it has not started before",
+		"missing", missing)
 }

@@ -46,7 +46,8 @@ func listenSilently(t *testing.T, u url.URL) {
 func wantDataLostError(t *testing.T, err error) {
 	t.Helper()
 	var exitErr *exit.Error
-	if !errors.As(err, &exitErr) || exitErr.Code != exit.DataLost || !strings.Contains(err.Error(), "has started before and its data is gone") {
+	if !errors.As(err, &exitErr) || exitErr.Code != exit.DataLost ||
+		!strings.Contains(err.Error(), "has started before and its data is gone") {
 		t.Fatalf("the member without its data ends with %v", err)
 	}
 }
@@ -174,7 +175,8 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := clientOf(t, configs[0].ListenClientURLs[0].Host).MemberUpdate(t.Context(), id, config.URLStrings(moved.AdvertisePeerURLs)); err != nil {
+	if _, err := clientOf(t, configs[0].ListenClientURLs[0].Host).
+		MemberUpdate(t.Context(), id, config.URLStrings(moved.AdvertisePeerURLs)); err != nil {
 		t.Fatal(err)
 	}
 	if err := nodes[2].Stop(t.Context()); err != nil {
@@ -226,7 +228,10 @@ func TestMemberWithoutStateOrPeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(d.WriteMetadata(datadir.MemberMetadata{FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "1", MemberID: "1", IsInitialized: true, StartCount: 1}), d.Close()); err != nil {
+	if err := errors.Join(d.WriteMetadata(datadir.MemberMetadata{
+		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "1",
+		MemberID: "1", IsInitialized: true, StartCount: 1,
+	}), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	var exitErr *exit.Error
@@ -360,7 +365,8 @@ func TestSecondVoterRejoinsEmpty(t *testing.T) {
 	configs := threeConfigs(t)
 	second := configs[1]
 	configs[0].InitialCluster = configs[0].Name + "=" + configs[0].AdvertisePeerURLs[0].String()
-	second.InitialCluster, second.InitialClusterState = configs[0].InitialCluster+","+second.Name+"="+second.AdvertisePeerURLs[0].String(), "existing"
+	second.InitialCluster, second.InitialClusterState =
+		configs[0].InitialCluster+","+second.Name+"="+second.AdvertisePeerURLs[0].String(), "existing"
 	first := startReady(t, configs[0])[0]
 	added, err := clientOf(t, configs[0].ListenClientURLs[0].Host).MemberAdd(t.Context(), config.URLStrings(second.AdvertisePeerURLs))
 	if err != nil {
@@ -384,9 +390,11 @@ func TestLearnerThatLostItsData(t *testing.T) {
 	configs := threeConfigs(t)
 	learner := configs[1]
 	configs[0].InitialCluster = configs[0].Name + "=" + configs[0].AdvertisePeerURLs[0].String()
-	learner.InitialCluster, learner.InitialClusterState = configs[0].InitialCluster+","+learner.Name+"="+learner.AdvertisePeerURLs[0].String(), "existing"
+	learner.InitialCluster, learner.InitialClusterState =
+		configs[0].InitialCluster+","+learner.Name+"="+learner.AdvertisePeerURLs[0].String(), "existing"
 	first := startReady(t, configs[0])[0]
-	if _, err := clientOf(t, configs[0].ListenClientURLs[0].Host).MemberAddAsLearner(t.Context(), config.URLStrings(learner.AdvertisePeerURLs)); err != nil {
+	if _, err := clientOf(t, configs[0].ListenClientURLs[0].Host).
+		MemberAddAsLearner(t.Context(), config.URLStrings(learner.AdvertisePeerURLs)); err != nil {
 		t.Fatal(err)
 	}
 	unreachable := learner
@@ -398,7 +406,10 @@ func TestLearnerThatLostItsData(t *testing.T) {
 	}
 	leader := first.firstGroupDriver.Status()
 	hear := func(commit uint64) {
-		n.firstGroupDriver.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader.ID, To: proto.Uint64(n.firstGroupDriver.Status().ID), Term: &leader.Term, Commit: &commit})
+		n.firstGroupDriver.ReceiveMessage(&raftpb.Message{
+			Type: raftpb.MsgHeartbeat.Enum(), From: &leader.ID, To: proto.Uint64(n.firstGroupDriver.Status().ID),
+			Term: &leader.Term, Commit: &commit,
+		})
 	}
 	hear(0)
 	until(t, "the learner follows the leader", func() bool { return n.firstGroupDriver.Status().LeaderID == leader.ID })

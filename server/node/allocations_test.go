@@ -154,7 +154,9 @@ func allocationCases(t *testing.T, conn *grpc.ClientConn) []allocationCase {
 		{"range of 100", ranged(&pb.RangeRequest{Key: []byte("key-"), RangeEnd: []byte("key."), Limit: 100}, 100)},
 		{"compare and swap", func(i int) error {
 			_, err := kv.Txn(ctx, &pb.TxnRequest{
-				Compare: []*pb.Compare{{Key: key(i), Target: pb.Compare_VERSION, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{Version: 0}}},
+				Compare: []*pb.Compare{
+					{Key: key(i), Target: pb.Compare_VERSION, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{Version: 0}},
+				},
 				Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key(i), Value: value}}}},
 			})
 			return err

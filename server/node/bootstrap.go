@@ -92,9 +92,11 @@ func (n *Node) initializeDataDir(ctx context.Context, dialer peer.Dialer) error 
 		return err
 	}
 	m := datadir.MemberMetadata{
-		FeatureLevel: int(max(state.FeatureLevelInitial, id.FeatureLevel)), StorageEngine: n.cfg.StorageEngine, InitialClusterToken: n.cfg.ClusterToken(),
-		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		BootstrappedAsSingleMember: len(id.InitialMembers) == 1, ClusterStartUnixMillis: id.ClusterStartUnixMillis, InitialFeatureLevel: id.InitialFeatureLevel,
+		FeatureLevel: int(max(state.FeatureLevelInitial, id.FeatureLevel)), StorageEngine: n.cfg.StorageEngine,
+		InitialClusterToken: n.cfg.ClusterToken(),
+		ClusterID:           strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
+		BootstrappedAsSingleMember: len(id.InitialMembers) == 1, ClusterStartUnixMillis: id.ClusterStartUnixMillis,
+		InitialFeatureLevel: id.InitialFeatureLevel,
 	}
 	if id.InitialMembers != nil {
 		m.ClusterStartUnixMillis = time.Now().UnixMilli()

@@ -52,7 +52,8 @@ func testCancelingClients(t *testing.T, duration time.Duration) {
 
 // dialHost connects to a member by host name, without retries.
 func dialHost(t *testing.T, n *Node, host string) *grpc.ClientConn {
-	conn, err := grpc.NewClient("passthrough:///"+host+":2379", dialTo(n), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry())
+	conn, err := grpc.NewClient("passthrough:///"+host+":2379", dialTo(n),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry())
 	if err != nil {
 		t.Error(err)
 		return nil
@@ -90,7 +91,9 @@ func callOnce(ctx context.Context, conn *grpc.ClientConn, key []byte, kind int) 
 	case 1:
 		_, _ = kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}})
 	case 2:
-		_, _ = kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}}})
+		_, _ = kv.Txn(ctx, &pb.TxnRequest{
+			Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}},
+		})
 	case 3:
 		_, _ = kv.Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	case 4:

@@ -42,7 +42,8 @@ func TestCheckCoversAllGroups(t *testing.T) {
 				if group == 1 {
 					group = 0
 				}
-				if k.Name != fmt.Sprint("g", i+1) || k.GroupID != group || k.ImportInProgress || k.KeyCount != 1 || k.Revision != 2 || k.KVHash != r.Keyspaces[0].KVHash {
+				if k.Name != fmt.Sprint("g", i+1) || k.GroupID != group || k.ImportInProgress || k.KeyCount != 1 ||
+					k.Revision != 2 || k.KVHash != r.Keyspaces[0].KVHash {
 					t.Errorf("keyspace %d is %+v", i+1, k)
 				}
 			}
@@ -52,7 +53,8 @@ func TestCheckCoversAllGroups(t *testing.T) {
 				}
 			}
 		}
-		files, err := filepath.Glob(filepath.Join(closed, "engine-3", "*", map[string]string{config.EngineMemory: "dump", config.EngineRocksDB: "*.sst"}[engine]))
+		files, err := filepath.Glob(filepath.Join(closed, "engine-3", "*",
+			map[string]string{config.EngineMemory: "dump", config.EngineRocksDB: "*.sst"}[engine]))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("group 3 has the files %v, %v", files, err)
 		}

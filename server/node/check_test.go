@@ -78,7 +78,8 @@ func TestCheckAcceptsIntactDataDirs(t *testing.T) {
 						pairs++
 					}
 				}
-				if int(r.KeyCount) != pairs || r.LeaseCount != 6 || r.UserCount != 2 || r.RoleCount != 2 || !r.AuthEnabled || r.MemberCount != 1 {
+				if int(r.KeyCount) != pairs || r.LeaseCount != 6 || r.UserCount != 2 || r.RoleCount != 2 ||
+					!r.AuthEnabled || r.MemberCount != 1 {
 					t.Errorf("of %d pairs it reports %+v", pairs, r)
 				}
 				if r.StorageEngine != engine || r.MemberStartCount < 1 || r.AppliedIndex != r.LastIndex || r.AppliedIndex < r.FlushedIndex {

@@ -64,12 +64,13 @@ func contentOf(m *state.Machine) (content, error) {
 		c.add("pair %s", text(pair))
 	}
 	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
-		from, err = kv.History(from, kv.Rev(), 64<<10, mvcc.NoRevisionSizeLimit, mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(rev int64, events []*mvccpb.Event) error {
-			for _, e := range events {
-				c.add("event %d: %s %s, was %s", rev, e.Type, text(e.Kv), text(e.PrevKv))
-			}
-			return nil
-		})
+		from, err = kv.History(from, kv.Rev(), 64<<10, mvcc.NoRevisionSizeLimit,
+			mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(rev int64, events []*mvccpb.Event) error {
+				for _, e := range events {
+					c.add("event %d: %s %s, was %s", rev, e.Type, text(e.Kv), text(e.PrevKv))
+				}
+				return nil
+			})
 		if err != nil {
 			return nil, err
 		}
@@ -290,7 +291,9 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 func fillMember(t *testing.T, n *Node) {
 	t.Helper()
 	<-n.Ready()
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{n.servers.ClientAddress().String()}, Context: t.Context(), Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{n.servers.ClientAddress().String()}, Context: t.Context(), Logger: zap.NewNop(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,9 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 		return sendFile(t, n, &metastorepb.KeyspaceImportRequest{Name: "large", Restore: true}, exported(t, n, "large"))
 	}
 	importCopy := func(t *testing.T, n *Node) error {
-		return sendFile(t, n, &metastorepb.KeyspaceImportRequest{Name: "copy", Settings: &metastorepb.KeyspaceSettings{QuotaBytes: ptr(-1)}}, exported(t, n, "large"))
+		return sendFile(t, n, &metastorepb.KeyspaceImportRequest{
+			Name: "copy", Settings: &metastorepb.KeyspaceSettings{QuotaBytes: ptr(-1)},
+		}, exported(t, n, "large"))
 	}
 	for name, c := range map[string]struct {
 		copy           func(*testing.T, *Node) error
@@ -61,14 +63,16 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 			if c.deleted > 0 {
 				deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
 			}
-			if err := c.copy(t, n); status.Code(err) != c.want || err != nil && !strings.Contains(err.Error(), state.ErrNoSpaceForKeyspaceCopy.Error()) {
+			if err := c.copy(t, n); status.Code(err) != c.want ||
+				err != nil && !strings.Contains(err.Error(), state.ErrNoSpaceForKeyspaceCopy.Error()) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
 			if c.want != codes.OK {
 				until(t, "the aborted copy is removed", func() bool { return n.firstGroupDriver.Machine().Size().UsedBytes < 3<<20 })
 			}
 			putIn(t, n, "large", "k", "v")
-			if alarm, deleted := n.firstGroupDriver.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.raftGroups.Catalog().SoftDeletedKeyspaces()); alarm || deleted != c.deleted {
+			if alarm, deleted := n.firstGroupDriver.Machine().HasAlarm(pb.AlarmType_NOSPACE),
+				len(n.raftGroups.Catalog().SoftDeletedKeyspaces()); alarm || deleted != c.deleted {
 				t.Errorf("NOSPACE: %t; %d deleted keyspaces are recoverable", alarm, deleted)
 			}
 		})
@@ -92,7 +96,8 @@ func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil {
+	if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(t.Context()); err != nil ||
+		n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil {
 		t.Fatalf("the periodic check has aborted the restore, or %v", err)
 	}
 	putIn(t, n, "large", "k", strings.Repeat("x", 420<<10)) // The member now uses 98% of its quota.
@@ -109,7 +114,8 @@ func TestFullMemberKeepsTheSourceOfAMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"}) // The member uses 88% of its quota.
-	if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(source) == nil {
+	if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(t.Context()); err != nil ||
+		n.firstGroupDriver.Machine().KeyspaceByID(source) == nil {
 		t.Errorf("the source is gone, or %v", err)
 	}
 }
@@ -120,7 +126,8 @@ func TestFullMemberAbortsCopies(t *testing.T) {
 	n := startWithLargeKeyspace(t, 100)
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
 	defer n.raftGroups.Catalog().BeginImport("copy")()
-	if _, err := n.raftGroups.Catalog().CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
+	if _, err := n.raftGroups.Catalog().CreateKeyspace(t.Context(), auth.Identity{},
+		state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
 		t.Fatal(err)
 	}
 	putIn(t, n, "large", "k", strings.Repeat("x", 400<<10)) // The member now uses 88% of its quota.

@@ -11,7 +11,8 @@ import (
 
 func (n *Node) newCorruptionCheck(k keyspaceView, unresponsivePeers corruption.UnresponsivePeers) *corruption.Checker {
 	return corruption.New(corruption.Options{
-		LocalMemberID: n.firstGroupDriver.Status().ID, View: k, Peers: n.peerTransport, UnresponsivePeers: unresponsivePeers, RequestTimeout: n.cfg.RequestTimeout(), Logger: n.keyspaceLogger(k),
+		LocalMemberID: n.firstGroupDriver.Status().ID, View: k, Peers: n.peerTransport,
+		UnresponsivePeers: unresponsivePeers, RequestTimeout: n.cfg.RequestTimeout(), Logger: n.keyspaceLogger(k),
 	})
 }
 

@@ -67,7 +67,8 @@ func TestDefragmentationOfManyGroups(t *testing.T) {
 	if err := n.defragmentIfAboveThreshold(engine.SpaceUsage{TotalBytes: 1 << 20, UsedBytes: 1}, with(nil)); err != nil || calls != 0 {
 		t.Errorf("with too little unused space there are %d calls, %v", calls, err)
 	}
-	if err := n.defragmentIfAboveThreshold(engine.SpaceUsage{TotalBytes: 2 << 20, UsedBytes: 1}, with(full), with(closed), with(nil)); err != nil || calls != 3 {
+	if err := n.defragmentIfAboveThreshold(engine.SpaceUsage{TotalBytes: 2 << 20, UsedBytes: 1}, with(full),
+		with(closed), with(nil)); err != nil || calls != 3 {
 		t.Errorf("of 3 groups %d are defragmented, %v", calls, err)
 	}
 	if err := n.defragmentIfAboveThreshold(engine.SpaceUsage{TotalBytes: 2 << 20, UsedBytes: 1}, with(failure)); !errors.Is(err, failure) {

@@ -31,9 +31,12 @@ func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 	n := onDisk(t, d, "")
 	id := discovery.MemberIdentity{ClusterID: 7, MemberID: 1}
 	for _, i := range first {
-		id.InitialMembers = append(id.InitialMembers, state.Member{ID: i, Name: fmt.Sprint("m", i), PeerURLs: []string{fmt.Sprint("http://127.0.0.1:", i)}})
+		id.InitialMembers = append(id.InitialMembers,
+			state.Member{ID: i, Name: fmt.Sprint("m", i), PeerURLs: []string{fmt.Sprint("http://127.0.0.1:", i)}})
 	}
-	m := datadir.MemberMetadata{FeatureLevel: int(state.MaxSupportedFeatureLevel), StorageEngine: config.EngineMemory, ClusterID: "7", MemberID: "1"}
+	m := datadir.MemberMetadata{
+		FeatureLevel: int(state.MaxSupportedFeatureLevel), StorageEngine: config.EngineMemory, ClusterID: "7", MemberID: "1",
+	}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -288,7 +291,10 @@ func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 
 func oneThatMissedAKeyspace(t *testing.T, level state.FeatureLevel) *memdisk.FS {
 	t.Helper()
-	d := stored(t, []uint64{1, 2, 3}, state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.NewAddGroupCommand(2), state.NewRaiseFeatureLevelCommand(level, []uint64{1, 2, 3})}})
+	d := stored(t, []uint64{1, 2, 3}, state.Entry{
+		Index: 2, Term: 1,
+		Commands: []state.Command{state.NewAddGroupCommand(2), state.NewRaiseFeatureLevelCommand(level, []uint64{1, 2, 3})},
+	})
 	n := onDisk(t, d, "")
 	if err := n.recoverOrBootstrap(t.Context(), peer.Dialer{}); err != nil {
 		t.Fatal(err)
@@ -297,7 +303,10 @@ func oneThatMissedAKeyspace(t *testing.T, level state.FeatureLevel) *memdisk.FS 
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, c := range []state.Command{state.NewRemovePlacementCommand(900, missedID-1), state.NewPlaceKeyspaceCommand(900, &state.KeyspaceInfo{ID: missedID, Name: "missed"})} {
+	for i, c := range []state.Command{
+		state.NewRemovePlacementCommand(900, missedID-1),
+		state.NewPlaceKeyspaceCommand(900, &state.KeyspaceInfo{ID: missedID, Name: "missed"}),
+	} {
 		out, err := g.Machine().Apply([]state.Entry{{Index: uint64(i) + 2, Term: 1, Commands: []state.Command{c}}})
 		if err != nil || out.EntryResults[0].CommandResults[0].Err != nil {
 			t.Fatal(out, err)
@@ -318,7 +327,8 @@ func checkMissed(t *testing.T, d *memdisk.FS) {
 		t.Fatal(err)
 	}
 	first := n.initialStateMachine
-	if k := first.SoftDeletedKeyspaceByID(missedID); k == nil || k.Info().Name != "missed" || k.Info().Group != 2 || first.IsPermanentlyDeleted(missedID) {
+	if k := first.SoftDeletedKeyspaceByID(missedID); k == nil || k.Info().Name != "missed" || k.Info().Group != 2 ||
+		first.IsPermanentlyDeleted(missedID) {
 		t.Errorf("the keyspace is lost: %+v", k)
 	}
 	g, err := n.storage.OpenGroup(first.AdditionalGroups()[0])

@@ -85,14 +85,17 @@ func (g *goldenFiller) checkpoint(n *Node, i int) {
 	g.t.Helper()
 	d := n.firstGroupDriver
 	l, _ := d.Machine().Leases().Lookup(d.Machine().Leases().ListIDs()[i])
-	r, _, err := d.Propose(g.t.Context(), state.NewLeaseCheckpointCommand(d.Status().Term, []lease.Checkpoint{{ID: l.ID, RemainingTTLSeconds: l.TTLSeconds / 2}}))
+	r, _, err := d.Propose(g.t.Context(),
+		state.NewLeaseCheckpointCommand(d.Status().Term, []lease.Checkpoint{{ID: l.ID, RemainingTTLSeconds: l.TTLSeconds / 2}}))
 	g.must(nil, errors.Join(err, r.Err))
 }
 
 // markPromotedAndFenced gives a keyspace the state of a promoted replica that another replica has fenced.
 func (g *goldenFiller) markPromotedAndFenced(n *Node, name string) {
 	g.t.Helper()
-	c := state.NewSetReplicationCommand(&state.Replication{ID: 7, Attempts: 1, Promotion: &state.Promotion{SourceFenced: true}, Fences: []uint64{9}}, 0)
+	c := state.NewSetReplicationCommand(&state.Replication{
+		ID: 7, Attempts: 1, Promotion: &state.Promotion{SourceFenced: true}, Fences: []uint64{9},
+	}, 0)
 	c.Keyspace = n.raftGroups.FindKeyspace(name).ID()
 	r, _, err := n.firstGroupDriver.Propose(g.t.Context(), c)
 	g.must(nil, errors.Join(err, r.Err))
@@ -113,7 +116,9 @@ func (g *goldenFiller) groups(n *Node) {
 	}
 	g.must(nil, n.raftGroups.Catalog().MoveKeyspace(g.t.Context(), auth.Identity{}, "moved", 2))
 	g.retire(n, "shelved")
-	until(g.t, "its group has heard of the deletion", func() bool { return len(n.raftGroups.DriverByID(2).Machine().SoftDeletedKeyspaces()) == 1 })
+	until(g.t, "its group has heard of the deletion", func() bool {
+		return len(n.raftGroups.DriverByID(2).Machine().SoftDeletedKeyspaces()) == 1
+	})
 }
 
 // keyspaces creates keyspaces with some data and then deletes the last two: one is soft-deleted and one is
@@ -123,8 +128,11 @@ func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 	s := metastorepb.NewKeyspacesClient(g.c.ActiveConnection())
 	for i, name := range names {
 		quota, history := int64(i)<<30, int64(3600)
-		g.must(s.Create(g.t.Context(), &metastorepb.KeyspaceCreateRequest{Name: name, Settings: &metastorepb.KeyspaceSettings{QuotaBytes: &quota}}))
-		g.must(s.Set(g.t.Context(), &metastorepb.KeyspaceSetRequest{Name: name, Settings: &metastorepb.KeyspaceSettings{Watchers: &quota, HistorySeconds: &history}}))
+		g.must(s.Create(g.t.Context(),
+			&metastorepb.KeyspaceCreateRequest{Name: name, Settings: &metastorepb.KeyspaceSettings{QuotaBytes: &quota}}))
+		g.must(s.Set(g.t.Context(), &metastorepb.KeyspaceSetRequest{
+			Name: name, Settings: &metastorepb.KeyspaceSettings{Watchers: &quota, HistorySeconds: &history},
+		}))
 		own := &goldenFiller{t: g.t, c: n.keyspaceClient(g.t, name)}
 		own.leases(100_000, 5000)
 		own.writes(10 * (i + 1))
@@ -144,7 +152,8 @@ func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 func (g *goldenFiller) retire(n *Node, name string) {
 	g.t.Helper()
 	k := n.raftGroups.FindKeyspace(name)
-	r, _, err := n.firstGroupDriver.Propose(g.t.Context(), state.NewSoftDeleteKeyspaceCommand(k.ID(), k.KV().Rev(), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
+	r, _, err := n.firstGroupDriver.Propose(g.t.Context(),
+		state.NewSoftDeleteKeyspaceCommand(k.ID(), k.KV().Rev(), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
 	g.must(nil, errors.Join(err, r.Err))
 }
 

@@ -178,10 +178,11 @@ func recordStore(t *testing.T, k *state.Keyspace, rev int64) goldenStore {
 	}
 	for from := g.CompactRevision; from <= rev; {
 		var err error
-		from, err = kv.History(from, rev, 64<<10, mvcc.NoRevisionSizeLimit, mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(at int64, events []*mvccpb.Event) error {
-			g.Events = append(g.Events, goldenEvents{at, events})
-			return nil
-		})
+		from, err = kv.History(from, rev, 64<<10, mvcc.NoRevisionSizeLimit,
+			mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(at int64, events []*mvccpb.Event) error {
+				g.Events = append(g.Events, goldenEvents{at, events})
+				return nil
+			})
 		check(err)
 	}
 	leases := k.Leases()
@@ -285,10 +286,12 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 		t.Fatalf("the answers are not complete: %d revisions, %d leases, %d users, %d roles, members %+v, alarms %v",
 			len(want.Revisions), len(want.Leases), len(want.Users), len(want.Roles), want.Members, want.Alarms)
 	}
-	if want.Level >= state.FeatureLevelKeyspaces && (len(want.Keyspaces) != 2 || len(want.Keyspaces[1].Events) < 5 || len(want.Keyspaces[1].Leases) < 2) {
+	if want.Level >= state.FeatureLevelKeyspaces &&
+		(len(want.Keyspaces) != 2 || len(want.Keyspaces[1].Events) < 5 || len(want.Keyspaces[1].Leases) < 2) {
 		t.Fatalf("the answers about %d keyspaces are not complete", len(want.Keyspaces))
 	}
-	if want.Level >= state.FeatureLevelRaftGroups && (len(want.Placed) != 2 || want.Placed[0].KeyCount < 2 || want.Placed[1].KeyCount < 2 || want.Placed[1].UserCount < 2) {
+	if want.Level >= state.FeatureLevelRaftGroups &&
+		(len(want.Placed) != 2 || want.Placed[0].KeyCount < 2 || want.Placed[1].KeyCount < 2 || want.Placed[1].UserCount < 2) {
 		t.Fatalf("the answers about other groups are not complete: %+v", want.Placed)
 	}
 	if want.Level >= state.FeatureLevelHostedControlPlanes && (want.DeletedAt < 10 || want.Keyspaces[0].Info.Settings.HistorySeconds == 0) {
@@ -297,7 +300,8 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 	if want.Level >= state.FeatureLevelSoftDelete && (len(want.Retired) != 2 || want.Retired[1].Revision < 10) {
 		t.Fatalf("the answers about deleted keyspaces are not complete: %+v", want.Retired)
 	}
-	if want.Level >= state.FeatureLevelLeaseCheckpoints && !slices.ContainsFunc(want.Leases, func(l goldenLease) bool { return l.RemainingTTL > 0 }) {
+	if want.Level >= state.FeatureLevelLeaseCheckpoints &&
+		!slices.ContainsFunc(want.Leases, func(l goldenLease) bool { return l.RemainingTTL > 0 }) {
 		t.Fatalf("no lease has a checkpoint: %+v", want.Leases)
 	}
 	if want.Level >= state.FeatureLevelReplicas && want.Keyspaces[0].Replication == nil {
@@ -420,7 +424,8 @@ func (n *Node) sameAs(t *testing.T, want golden) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got.Placed = append(got.Placed, check.KeyspaceReport{Name: k.Info().Name, ID: uint32(k.ID()), GroupID: uint32(k.Group()), Content: c})
+		got.Placed = append(got.Placed,
+			check.KeyspaceReport{Name: k.Info().Name, ID: uint32(k.ID()), GroupID: uint32(k.Group()), Content: c})
 	}
 	got.Version, got.Engine, got.ClusterVersion = want.Version, want.Engine, want.ClusterVersion
 	if len(got.Alarms) == 0 {

@@ -27,7 +27,8 @@ func (n *Node) reconcileGroupCount(ctx context.Context) {
 			err := n.addMissingGroups(ctx)
 			if err != nil && ctx.Err() == nil && err.Error() != lastError {
 				lastError = err.Error()
-				n.cfg.Logger.Warn("failed to add the missing Raft groups; will retry", "missing", n.missingGroupCount(), "raft-groups", n.cfg.MinRaftGroups, "reason", lastError)
+				n.cfg.Logger.Warn("failed to add the missing Raft groups; will retry", "missing",
+					n.missingGroupCount(), "raft-groups", n.cfg.MinRaftGroups, "reason", lastError)
 			}
 		}
 	}

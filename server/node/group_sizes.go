@@ -52,7 +52,10 @@ func (e *sizeAggregatingEngine) Size(rowBytes int64) engine.SpaceUsage {
 // addEngineSizes returns the combined space usage of two storage engines. For on-disk engines, the limit on
 // unused space is the smaller of the two limits rather than their sum, because the engines share one volume.
 func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
-	sum := engine.SpaceUsage{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, QuotaExemptUnusedBytes: a.QuotaExemptUnusedBytes + b.QuotaExemptUnusedBytes}
+	sum := engine.SpaceUsage{
+		TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes,
+		QuotaExemptUnusedBytes: a.QuotaExemptUnusedBytes + b.QuotaExemptUnusedBytes,
+	}
 	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) {
 		// Both sizes are nonzero here. An engine that is closing reports zeros, which would wrongly become
 		// the minimum.

@@ -15,7 +15,9 @@ import (
 )
 
 func TestAddSizes(t *testing.T) {
-	a, b := engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 30}, engine.SpaceUsage{TotalBytes: 10, UsedBytes: 7, QuotaExemptUnusedBytes: 20}
+	a, b := engine.SpaceUsage{
+		TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 30,
+	}, engine.SpaceUsage{TotalBytes: 10, UsedBytes: 7, QuotaExemptUnusedBytes: 20}
 	for _, c := range []struct {
 		name     string
 		b        engine.SpaceUsage
@@ -64,7 +66,8 @@ func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine st
 			if nodes[0].firstGroupDriver.Machine().Size().QuotaUsageBytes() >= configs[0].QuotaBackendBytes {
 				time.Sleep(5 * quotaCheckInterval) // Slow down, so that the alarm has time to reach all groups.
 			}
-			refusal = errors.Join(tryPutIn(t, nodes[0], "g2", rand.Text(), string(value)), tryPutIn(t, nodes[0], "g3", rand.Text(), string(value)))
+			refusal = errors.Join(tryPutIn(t, nodes[0], "g2", rand.Text(), string(value)),
+				tryPutIn(t, nodes[0], "g3", rand.Text(), string(value)))
 			if refusal != nil && !errors.Is(refusal, state.ErrNoSpace) || puts > 200 {
 				t.Fatalf("after %d puts to each group: %v", puts, refusal)
 			}

@@ -52,7 +52,9 @@ func TestKeyspacesOfAllGroupsAreCompacted(t *testing.T) {
 		for i := range 5 {
 			putIn(t, nodes[0], fmt.Sprint("g", id), "k", fmt.Sprint(i))
 		}
-		until(t, "a keyspace is compacted", func() bool { return nodes[1].raftGroups.FindKeyspace(fmt.Sprint("g", id)).KV().CompactRev() == 7 })
+		until(t, "a keyspace is compacted", func() bool {
+			return nodes[1].raftGroups.FindKeyspace(fmt.Sprint("g", id)).KV().CompactRev() == 7
+		})
 	}
 }
 
@@ -158,7 +160,9 @@ func TestConfiguredGroupsAreAdded(t *testing.T) {
 	for range 2 { // The second start must not add any more groups.
 		nodes := startReady(t, configs...)
 		for _, n := range nodes {
-			until(t, "there are three groups", func() bool { return len(n.raftGroups.Drivers()) == 3 && n.raftGroups.GroupStatus()[2].LeaderID != 0 })
+			until(t, "there are three groups", func() bool {
+				return len(n.raftGroups.Drivers()) == 3 && n.raftGroups.GroupStatus()[2].LeaderID != 0
+			})
 		}
 		if err := nodes[0].addMissingGroups(t.Context()); err != nil {
 			t.Error(err)
@@ -207,7 +211,8 @@ func TestOnlyRootAddsGroups(t *testing.T) {
 	c.MinRaftGroups = 2
 	n = startReady(t, c)[0]
 	until(t, "the log says why there is one group", func() bool {
-		return strings.Contains(logged(), "failed to add the missing Raft groups") && strings.Contains(logged(), "only root may add a group")
+		return strings.Contains(logged(), "failed to add the missing Raft groups") &&
+			strings.Contains(logged(), "only root may add a group")
 	})
 	if len(n.firstGroupDriver.Machine().AdditionalGroups()) != 0 {
 		t.Error("there is another group")

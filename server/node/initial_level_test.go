@@ -70,7 +70,9 @@ func TestNewClusterStartsAtNewestLevel(t *testing.T) {
 // member does not finish their upgrade.
 func TestLateFounder(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]state.FeatureLevel{"new cluster": state.MaxSupportedFeatureLevel, "upgraded cluster": state.FeatureLevelInitial} {
+	for name, want := range map[string]state.FeatureLevel{
+		"new cluster": state.MaxSupportedFeatureLevel, "upgraded cluster": state.FeatureLevelInitial,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			configs := founders(t)

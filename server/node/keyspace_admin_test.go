@@ -23,7 +23,9 @@ func TestKeyspaceHistory(t *testing.T) {
 	n := startWithKeyspaces(t, "all")
 	s := metastorepb.NewKeyspacesClient(clientFor(t, n, "127.0.0.1").ActiveConnection())
 	second := int64(1)
-	if _, err := s.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: "short", Settings: &metastorepb.KeyspaceSettings{HistorySeconds: &second}}); err != nil {
+	if _, err := s.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{
+		Name: "short", Settings: &metastorepb.KeyspaceSettings{HistorySeconds: &second},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"all", "short"} {
@@ -76,7 +78,10 @@ func TestAdminCompactsAndDisarmsKeyspace(t *testing.T) {
 	if k, err := s.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: "a"}); err != nil || len(k.Keyspace.Alarms) > 0 {
 		t.Fatalf("disarm: %v, %v", k, err)
 	}
-	user, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), Username: "root", Password: "pw", DialTimeout: 30 * time.Second, DialOptions: []grpc.DialOption{dialTo(n)}, Logger: zap.NewNop()})
+	user, err := clientv3.New(clientv3.Config{
+		Endpoints: c.Endpoints(), Username: "root", Password: "pw", DialTimeout: 30 * time.Second,
+		DialOptions: []grpc.DialOption{dialTo(n)}, Logger: zap.NewNop(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +90,8 @@ func TestAdminCompactsAndDisarmsKeyspace(t *testing.T) {
 	// The compacted values may briefly still use space, which must not raise a new NOSPACE alarm.
 	until(t, "there is room", func() bool { _, err := c.Put(ctx, "k", "v"); return err == nil })
 	fill()
-	if size, most := gathered(t, n.metrics.Registry, "metastore_keyspace_size_bytes{a}"), gathered(t, n.metrics.Registry, "metastore_keyspace_quota_bytes{a}"); size < most*0.9 || most != float64(quota) {
+	if size, most := gathered(t, n.metrics.Registry, "metastore_keyspace_size_bytes{a}"), gathered(t,
+		n.metrics.Registry, "metastore_keyspace_quota_bytes{a}"); size < most*0.9 || most != float64(quota) {
 		t.Errorf("the metrics of a full keyspace: %v of %v bytes", size, most)
 	}
 	// Raising the quota disarms the alarm automatically.

@@ -159,7 +159,8 @@ func TestDeletedKeyspaceFailsRequestsAndWatches(t *testing.T) {
 		t.Error("the watch is still open")
 	}
 	createKeyspaces(t, n, "a")
-	if r, err := clientFor(t, n, "a."+keyspaceDomain).Get(ctx, "", clientv3.WithPrefix()); err != nil || r.Count != 0 || r.Header.Revision == 1 {
+	if r, err := clientFor(t, n, "a."+keyspaceDomain).Get(ctx, "", clientv3.WithPrefix()); err != nil ||
+		r.Count != 0 || r.Header.Revision == 1 {
 		t.Errorf("a new keyspace of the same name: %v, %v", r, err)
 	}
 }
@@ -179,14 +180,16 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 			}
 		}
 	}
-	if body := n.httpRequest(t, "127.0.0.1", "/v3/kv/range", `{"key":"aw=="}`, "X-Forwarded-Host", "a."+keyspaceDomain); strings.Contains(body, "kvs") {
+	if body := n.httpRequest(t, "127.0.0.1", "/v3/kv/range", `{"key":"aw=="}`, "X-Forwarded-Host",
+		"a."+keyspaceDomain); strings.Contains(body, "kvs") {
 		t.Errorf("the default keyspace answers %s", body)
 	}
 	for path, want := range map[string]string{
 		"/health": `"health":"true"`, "/readyz": "ok", "/version": "etcdserver", "/metrics": "etcd_debugging_mvcc_keys_total 1",
 		"/debug/vars": "404", "/debug/pprof/": "404",
 	} {
-		if body := n.httpRequest(t, "a."+keyspaceDomain, path, "", "", ""); !strings.Contains(body, want) || strings.Contains(body, "go_goroutines") {
+		if body := n.httpRequest(t, "a."+keyspaceDomain, path, "", "", ""); !strings.Contains(body, want) ||
+			strings.Contains(body, "go_goroutines") {
 			t.Errorf("%s answers %s", path, body)
 		}
 	}

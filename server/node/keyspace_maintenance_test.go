@@ -129,7 +129,8 @@ func TestUnfinishedImportIsDeleted(t *testing.T) {
 	_, err2 := users.UserGrantRole(t.Context(), "root", "root")
 	create := func(in state.GroupID, name string) {
 		t.Helper()
-		r, _, err := nodes[0].firstGroupDriver.Propose(t.Context(), state.NewCreateKeyspaceInGroupCommand(in, name, state.KeyspaceSettings{}, true))
+		r, _, err := nodes[0].firstGroupDriver.Propose(t.Context(),
+			state.NewCreateKeyspaceInGroupCommand(in, name, state.KeyspaceSettings{}, true))
 		if err := errors.Join(err, r.Err); err != nil {
 			t.Fatal(err)
 		}

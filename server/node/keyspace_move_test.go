@@ -176,7 +176,9 @@ func TestInterruptedMove(t *testing.T) {
 	if r, err := c.Put(t.Context(), "k", "w"); err != nil || r.Header.Revision != 3 {
 		t.Errorf("a put after the move was given up: %v, %v", r, err)
 	}
-	until(t, "nothing is left of the move", func() bool { return nodes[0].firstGroupDriver.Machine().ReplacementKeyspace(source.ID()) == nil })
+	until(t, "nothing is left of the move", func() bool {
+		return nodes[0].firstGroupDriver.Machine().ReplacementKeyspace(source.ID()) == nil
+	})
 	if err := nodes[0].raftGroups.Catalog().MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
 		t.Errorf("the next move: %v", err)
 	}

@@ -22,7 +22,8 @@ import (
 // exported exports a keyspace and returns the bytes of the snapshot file.
 func exported(t *testing.T, n *Node, name string) []byte {
 	t.Helper()
-	s, err := metastorepb.NewKeyspacesClient(clientFor(t, n, "127.0.0.1").ActiveConnection()).Export(t.Context(), &metastorepb.KeyspaceExportRequest{Name: name, Linearizable: true})
+	s, err := metastorepb.NewKeyspacesClient(clientFor(t, n, "127.0.0.1").ActiveConnection()).
+		Export(t.Context(), &metastorepb.KeyspaceExportRequest{Name: name, Linearizable: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,9 +205,12 @@ func TestRefusedRestore(t *testing.T) {
 		want    codes.Code
 	}{
 		"no such keyspace": {&metastorepb.KeyspaceImportRequest{Name: "b", Restore: true}, file, codes.NotFound},
-		"with settings":    {&metastorepb.KeyspaceImportRequest{Name: "a", Restore: true, Settings: &metastorepb.KeyspaceSettings{Watchers: &watchers}}, file, codes.InvalidArgument},
-		"half a file":      {&metastorepb.KeyspaceImportRequest{Name: "a", Restore: true}, file[:len(file)/2], codes.InvalidArgument},
-		"without restore":  {&metastorepb.KeyspaceImportRequest{Name: "a"}, file, codes.AlreadyExists},
+		"with settings": {
+			&metastorepb.KeyspaceImportRequest{Name: "a", Restore: true, Settings: &metastorepb.KeyspaceSettings{Watchers: &watchers}},
+			file, codes.InvalidArgument,
+		},
+		"half a file":     {&metastorepb.KeyspaceImportRequest{Name: "a", Restore: true}, file[:len(file)/2], codes.InvalidArgument},
+		"without restore": {&metastorepb.KeyspaceImportRequest{Name: "a"}, file, codes.AlreadyExists},
 	} {
 		if err := sendFile(t, n, r.request, r.file); status.Code(err) != r.want {
 			t.Errorf("%s: %v, want %s", name, err, r.want)

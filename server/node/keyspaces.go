@@ -107,7 +107,8 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 			// after a purge, so restart the wait.
 			lastPurge = time.Now()
 		}
-		full := shouldPurgeDeletedKeyspaceEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(), n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
+		full := shouldPurgeDeletedKeyspaceEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(),
+			n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
 		// Do not purge early while a keyspace is being copied, because runQuotaMonitor frees space by
 		// aborting the copy first.
 		full = full && !n.raftGroups.Catalog().IsCopyingKeyspace()

@@ -39,7 +39,9 @@ func dialTo(n *Node) grpc.DialOption {
 // clientFor returns a client that connects to a member by a host name. It is closed with the test.
 func clientFor(t *testing.T, n *Node, host string) *clientv3.Client {
 	t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{"http://" + host + ":2379"}, DialOptions: []grpc.DialOption{dialTo(n)}, Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{"http://" + host + ":2379"}, DialOptions: []grpc.DialOption{dialTo(n)}, Logger: zap.NewNop(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -144,13 +144,15 @@ func TestLargeResponsesAndLeases(t *testing.T) {
 			}
 		}
 		all := clientv3.OpGet("", clientv3.WithPrefix())
-		r, err := c.Txn(ctx).Then(all, clientv3.OpDelete("a/0/", clientv3.WithPrefix(), clientv3.WithPrevKV()), all, clientv3.OpPut("c", ""), all).Commit()
+		r, err := c.Txn(ctx).Then(all, clientv3.OpDelete("a/0/", clientv3.WithPrefix(), clientv3.WithPrevKV()), all,
+			clientv3.OpPut("c", ""), all).Commit()
 		if err != nil {
 			t.Fatal(err)
 		}
 		const left = txns*ops - ops/2
 		for i, want := range []int{txns * ops, ops / 2, left, 0, left + 1} {
-			if got := len(r.Responses[i].GetResponseRange().GetKvs()) + len(r.Responses[i].GetResponseDeleteRange().GetPrevKvs()); got != want {
+			if got := len(r.Responses[i].GetResponseRange().GetKvs()) +
+				len(r.Responses[i].GetResponseDeleteRange().GetPrevKvs()); got != want {
 				t.Errorf("operation %d returns %d pairs, want %d", i, got, want)
 			}
 		}

@@ -22,7 +22,8 @@ func TestLeaseCheckpointIsKept(t *testing.T) {
 	n := startReady(t, c)[0]
 	g := &goldenFiller{t: t}
 	g.must(n.raftGroups.AddGroup(t.Context(), auth.Identity{}))
-	g.must(metastorepb.NewKeyspacesClient(n.client(t, "", "").ActiveConnection()).Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: "a"}))
+	g.must(metastorepb.NewKeyspacesClient(n.client(t, "", "").ActiveConnection()).
+		Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: "a"}))
 	granted, err := n.keyspaceClient(t, "a").Grant(t.Context(), ttl)
 	g.must(nil, err)
 	wantTTL := func(when, keyspace string, want int64) {
@@ -64,7 +65,9 @@ func TestLeaseCheckpointIsKept(t *testing.T) {
 
 	file := filepath.Join(t.TempDir(), "snapshot.db")
 	g.must(nil, os.WriteFile(file, snapshot, 0o600))
-	for level, want := range map[state.FeatureLevel]int64{state.FeatureLevelLeaseCheckpoints: remaining, state.FeatureLevelLeaseCheckpoints - 1: ttl} {
+	for level, want := range map[state.FeatureLevel]int64{
+		state.FeatureLevelLeaseCheckpoints: remaining, state.FeatureLevelLeaseCheckpoints - 1: ttl,
+	} {
 		stopNodes(t, n)
 		c = defaultConfig(t)
 		g.must(nil, storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file, MaxFeatureLevel: level}))
@@ -97,7 +100,8 @@ func TestLeaseCheckpointSurvivesLeaderChanges(t *testing.T) {
 		}
 	}
 	d := nodes[leader()].firstGroupDriver
-	r, _, err := d.Propose(t.Context(), state.NewLeaseCheckpointCommand(d.Status().Term, []lease.Checkpoint{{ID: lease.ID(granted.ID), RemainingTTLSeconds: remaining}}))
+	r, _, err := d.Propose(t.Context(),
+		state.NewLeaseCheckpointCommand(d.Status().Term, []lease.Checkpoint{{ID: lease.ID(granted.ID), RemainingTTLSeconds: remaining}}))
 	g.must(nil, err)
 	g.must(nil, r.Err)
 	wantTTLFromNextLeader(remaining)

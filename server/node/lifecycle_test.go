@@ -162,7 +162,8 @@ func TestStopLeavesNothingRunning(t *testing.T) {
 	if w := <-watch; len(w.Events) != 1 {
 		t.Fatalf("watched %v", w)
 	}
-	stream, err := http.Post(configs[2].ListenClientURLs[0].String()+"/v3/watch", "application/json", strings.NewReader(`{"create_request":{"key":"aw=="}}`))
+	stream, err := http.Post(configs[2].ListenClientURLs[0].String()+"/v3/watch", "application/json",
+		strings.NewReader(`{"create_request":{"key":"aw=="}}`))
 	if err != nil {
 		t.Fatal(err)
 	}

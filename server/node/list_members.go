@@ -59,8 +59,11 @@ func (n *Node) serveClusterInfo(w http.ResponseWriter, r *http.Request) {
 	}
 	marker := n.dataDir.Metadata()
 	info := peer.ClusterInfo{
-		ClusterID: strconv.FormatUint(status.ClusterID, 16), FeatureLevel: n.firstGroupDriver.FeatureLevel(), InitialFeatureLevel: marker.InitialFeatureLevel, ClusterStartUnixMillis: marker.ClusterStartUnixMillis,
-		Responder: &peer.ResponderInfo{MemberID: strconv.FormatUint(status.ID, 16), HasEmptyLog: a.HasEmptyLog, IsLeader: a.IsLeader, Term: a.Term},
+		ClusterID: strconv.FormatUint(status.ClusterID, 16), FeatureLevel: n.firstGroupDriver.FeatureLevel(),
+		InitialFeatureLevel: marker.InitialFeatureLevel, ClusterStartUnixMillis: marker.ClusterStartUnixMillis,
+		Responder: &peer.ResponderInfo{
+			MemberID: strconv.FormatUint(status.ID, 16), HasEmptyLog: a.HasEmptyLog, IsLeader: a.IsLeader, Term: a.Term,
+		},
 	}
 	for _, m := range n.firstGroupDriver.Machine().Members() {
 		info.Members = append(info.Members, peer.MemberInfo{

@@ -107,7 +107,10 @@ func (s *etcdScript) rollBack() {
 	if err != nil {
 		s.Fatal(err)
 	}
-	if err := errors.Join(d.UpdateMetadata(func(m *datadir.MemberMetadata) error { m.EtcdDBPlaceholderID = ""; return nil }), d.Close()); err != nil {
+	if err := errors.Join(d.UpdateMetadata(func(m *datadir.MemberMetadata) error {
+		m.EtcdDBPlaceholderID = ""
+		return nil
+	}), d.Close()); err != nil {
 		s.Fatal(err)
 	}
 }

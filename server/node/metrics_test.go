@@ -129,10 +129,12 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 	endpoint := c.Endpoints()[0]
 	return []metricStep{
 		{"put", put, []string{
-			"etcd_mvcc_put_total", "etcd_debugging_mvcc_total_put_size_in_bytes", "etcd_debugging_mvcc_keys_total", "etcd_debugging_mvcc_current_revision",
+			"etcd_mvcc_put_total", "etcd_debugging_mvcc_total_put_size_in_bytes", "etcd_debugging_mvcc_keys_total",
+			"etcd_debugging_mvcc_current_revision",
 			"etcd_disk_wal_write_duration_seconds", "etcd_disk_wal_fsync_duration_seconds", "etcd_disk_wal_write_bytes_total",
 			"etcd_disk_backend_commit_duration_seconds", "etcd_debugging_disk_backend_commit_write_duration_seconds",
-			"etcd_server_proposals_committed_total", "etcd_server_proposals_applied_total", "etcd_server_apply_duration_seconds", "etcd_server_slow_apply_total",
+			"etcd_server_proposals_committed_total", "etcd_server_proposals_applied_total",
+			"etcd_server_apply_duration_seconds", "etcd_server_slow_apply_total",
 			"etcd_server_request_duration_seconds{Put}", "etcd_server_client_requests_total{unary}", "grpc_server_handled_total{Put}",
 			"etcd_network_client_grpc_received_bytes_total", "etcd_network_client_grpc_sent_bytes_total",
 		}},
@@ -157,9 +159,12 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 			must(nil, c.RequestProgress(ctx))
 			<-w
 		}, []string{
-			"etcd_debugging_mvcc_watch_stream_total", "etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_events_total", "etcd_server_client_requests_total{stream}",
-			"etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds", "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds",
-			"etcd_debugging_server_watch_send_loop_control_stream_duration_seconds", "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
+			"etcd_debugging_mvcc_watch_stream_total", "etcd_debugging_mvcc_watcher_total",
+			"etcd_debugging_mvcc_events_total", "etcd_server_client_requests_total{stream}",
+			"etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds",
+			"etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds",
+			"etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
+			"etcd_debugging_server_watch_send_loop_progress_duration_seconds",
 		}},
 		{"lease", func() {
 			l, err := c.Grant(ctx, 600)
@@ -177,8 +182,10 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 			_, err = c.Compact(ctx, r.Header.Revision)
 			must(nil, err)
 		}, []string{
-			"etcd_debugging_mvcc_compact_revision", "etcd_debugging_mvcc_db_compaction_keys_total", "etcd_debugging_mvcc_db_compaction_last",
-			"etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
+			"etcd_debugging_mvcc_compact_revision", "etcd_debugging_mvcc_db_compaction_keys_total",
+			"etcd_debugging_mvcc_db_compaction_last",
+			"etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
+			"etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
 			"etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
 		}},
 		{"hashes", func() {
@@ -187,7 +194,10 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 			_, err = pb.NewMaintenanceClient(c.ActiveConnection()).Hash(ctx, &pb.HashRequest{})
 			must(nil, err)
 		}, []string{"etcd_mvcc_hash_duration_seconds", "etcd_mvcc_hash_rev_duration_seconds"}},
-		{"defragment", func() { _, err := c.Defragment(ctx, endpoint); must(nil, err) }, []string{"etcd_disk_backend_defrag_duration_seconds"}},
+		{"defragment", func() {
+			_, err := c.Defragment(ctx, endpoint)
+			must(nil, err)
+		}, []string{"etcd_disk_backend_defrag_duration_seconds"}},
 		{"snapshot", func() {
 			r, err := c.Snapshot(ctx)
 			must(nil, err)
@@ -205,7 +215,8 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 			}
 		}, []string{"etcd_server_learner_promote_failures{membership: ID not found}"}},
 		{"alarm", func() {
-			_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 5, Alarm: pb.AlarmType_NOSPACE})
+			_, err := pb.NewMaintenanceClient(c.ActiveConnection()).
+				Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 5, Alarm: pb.AlarmType_NOSPACE})
 			must(nil, err)
 		}, []string{"etcd_debugging_server_alarms{NOSPACE}"}},
 		{"users", func() { _, err := c.UserAdd(ctx, "u", "p"); must(nil, err) }, []string{"etcd_debugging_auth_revision"}},
@@ -219,7 +230,8 @@ func TestConstantMetrics(t *testing.T) {
 	self := fmt.Sprintf("%x", n.firstGroupDriver.Status().ID)
 	names := []string{
 		"etcd_server_id{" + self + "}", "etcd_network_known_peers{" + self + "}", "etcd_server_go_version",
-		"etcd_server_has_leader", "etcd_server_is_leader", "process_start_time_seconds", "go_goroutines", "etcd_server_feature_enabled{TxnModeWriteWithSharedBuffer}",
+		"etcd_server_has_leader", "etcd_server_is_leader", "process_start_time_seconds", "go_goroutines",
+		"etcd_server_feature_enabled{TxnModeWriteWithSharedBuffer}",
 	}
 	if runtime.GOOS == "linux" {
 		names = append(names, "os_fd_used", "os_fd_limit")
@@ -283,7 +295,10 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 		waitMetric(t, back, name, func(n float64) bool { return n > 0 })
 	}
 	for _, reg := range []*prometheus.Registry{back, r, other} {
-		for _, name := range []string{"etcd_network_snapshot_send_inflights_total", "etcd_network_snapshot_receive_inflights_total", "etcd_server_snapshot_apply_in_progress_total"} {
+		for _, name := range []string{
+			"etcd_network_snapshot_send_inflights_total", "etcd_network_snapshot_receive_inflights_total",
+			"etcd_server_snapshot_apply_in_progress_total",
+		} {
 			waitMetric(t, reg, name, func(n float64) bool { return n == 0 })
 		}
 	}

@@ -82,7 +82,10 @@ func newNode(c *config.Config) *Node {
 // Stop closes the directory.
 func (n *Node) attachDataDir(dir *datadir.Dir) {
 	n.dataDir = dir
-	n.storage = storage.New(dir, storage.Options{Config: n.cfg, ResourceBudgets: n.resourceBudgets, Metrics: n.metrics, RocksDBBudget: rocksdb.NewSharedBudget(), WrapEngineOpener: n.wrapEngineOpener})
+	n.storage = storage.New(dir, storage.Options{
+		Config: n.cfg, ResourceBudgets: n.resourceBudgets, Metrics: n.metrics,
+		RocksDBBudget: rocksdb.NewSharedBudget(), WrapEngineOpener: n.wrapEngineOpener,
+	})
 }
 
 // Start starts a member and returns once it is serving clients. The context applies only to startup.
@@ -180,13 +183,15 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 	}
 	n.watchHub = watch.NewHub(n.initialStateMachine.KV(), n.resourceBudgets.WatchOptions())
 	n.raftGroups = driver.NewGroups(n.openGroup)
-	if n.firstGroupDriver, err = driver.New(n.newDriverConfig(state.FirstGroup, n.storage.FirstGroup.Engines, n.initialStateMachine, n.watchHub)); err != nil {
+	if n.firstGroupDriver, err = driver.New(n.newDriverConfig(state.FirstGroup, n.storage.FirstGroup.Engines,
+		n.initialStateMachine, n.watchHub)); err != nil {
 		return err
 	}
 	n.storage.FirstGroup.SetStateMachineOwner(n.firstGroupDriver)
 	n.metrics.RegisterMemberMetrics(member, n.raftGroups, n.cfg.FeatureGates)
 	n.peerTransport = peer.New(peer.Config{
-		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
+		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer,
+		Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
 		// A peer whose cluster was restored from a snapshot has a different cluster ID. Record its request
 		// anyway, because it may reveal that this member has lost its data.
 		OnRestoredDataMismatch: n.recordPeerRequest,
@@ -214,7 +219,9 @@ func (n *Node) newDriverConfig(id state.GroupID, engines *raftgroup.Engines, m *
 	groups := 1 + len(n.storage.FirstGroupStateMachine().AdditionalGroups())
 	noVoteTerm := marker.LastNonVotingTerm
 	if id != state.FirstGroup {
-		noVoteTerm = 0 // LastNonVotingTerm is a term of the first Raft group. It does not apply to other groups, whose terms are independent.
+		// LastNonVotingTerm is a term of the first Raft group. It does not apply to other groups, whose terms are
+		// independent.
+		noVoteTerm = 0
 	}
 	return driver.Config{
 		ID: member, ClusterID: cluster, GroupID: id, Groups: n.raftGroups, IncarnationID: marker.IncarnationID(),
@@ -223,7 +230,8 @@ func (n *Node) newDriverConfig(id state.GroupID, engines *raftgroup.Engines, m *
 		TickInterval: heartbeat, ElectionTicks: int(election / heartbeat),
 		PreVote: n.cfg.PreVote, InitialElectionTickAdvance: n.cfg.InitialElectionTickAdvance,
 		LeaseCheckpointInterval: n.cfg.LeaseCheckpointInterval(),
-		FlushAfterEntries:       n.cfg.SnapshotCount, SnapshotCatchUpEntries: n.cfg.SnapshotCatchUpEntries, LogLimits: n.resourceBudgets.RaftLogLimits(groups),
+		FlushAfterEntries:       n.cfg.SnapshotCount, SnapshotCatchUpEntries: n.cfg.SnapshotCatchUpEntries,
+		LogLimits:           n.resourceBudgets.RaftLogLimits(groups),
 		StrictReconfigCheck: n.cfg.StrictReconfigCheck, MaxLearners: n.cfg.MaxLearnersForMemberChange(),
 		SlowApplyThreshold: n.cfg.SlowApplyThreshold, MaxPendingProposalBytes: n.resourceBudgets.PendingProposalBudgetBytes(groups),
 		RequestTimeout:   n.cfg.RequestTimeout(),
@@ -280,7 +288,8 @@ func (n *Node) shutDown(ctx context.Context) error {
 	// group again, so repeat the transfer until the member leads no group.
 	for deadline := time.Now().Add(leaderTransferTimeout); at.Before(deadline); {
 		if transferred {
-			time.Sleep(time.Until(at.Add(shutdownForwardingHeartbeatTicks * time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond)))
+			time.Sleep(
+				time.Until(at.Add(shutdownForwardingHeartbeatTicks * time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond)))
 		}
 		if transferred, at = n.transferLeadership(ctx), time.Now(); !transferred {
 			break

@@ -45,9 +45,11 @@ func (n *Node) runQuotaMonitor(ctx context.Context) {
 			n.cfg.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
 		}
 		m := n.firstGroupDriver.Machine()
-		if f.quotaBytes >= 0 && f.shouldRaiseAlarm(m.Size().QuotaUsageBytes(), totalRowBytes(n.groupSizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
+		if f.quotaBytes >= 0 && f.shouldRaiseAlarm(m.Size().QuotaUsageBytes(), totalRowBytes(n.groupSizes()),
+			m.HasAlarm(pb.AlarmType_NOSPACE)) {
 			id := n.firstGroupDriver.Status().ID
-			n.cfg.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id), "quota-backend-bytes", n.resourceBudgets.QuotaBytes())
+			n.cfg.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id),
+				"quota-backend-bytes", n.resourceBudgets.QuotaBytes())
 			n.proposeNoSpaceAlarm(ctx, n.firstGroupDriver, id, pb.AlarmRequest_ACTIVATE)
 		}
 		for _, h := range n.additionalGroupDrivers() {

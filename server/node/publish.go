@@ -41,7 +41,8 @@ func (n *Node) publishMemberAttributes(ctx context.Context) {
 		case <-time.After(publishRetryInterval):
 		}
 	}
-	n.cfg.Logger.Info("published this member's name and client URLs to the cluster", "name", n.cfg.Name, "client-urls", config.URLStrings(n.cfg.AdvertiseClientURLs))
+	n.cfg.Logger.Info("published this member's name and client URLs to the cluster", "name", n.cfg.Name, "client-urls",
+		config.URLStrings(n.cfg.AdvertiseClientURLs))
 	// In a new cluster, the last initial member to start raises the feature level before it becomes ready, so
 	// that the first client can use all features. Members that start earlier skip this attempt, because
 	// querying a member that is not up yet would delay their readiness.
@@ -58,7 +59,8 @@ func (n *Node) publishMemberAttributes(ctx context.Context) {
 func (n *Node) areAttributesPublished() bool {
 	m := n.firstGroupDriver.Machine()
 	self, ok := m.Member(n.firstGroupDriver.Status().ID)
-	return ok && self.Name == n.cfg.Name && slices.Equal(self.ClientURLs, config.URLStrings(n.cfg.AdvertiseClientURLs)) && m.ClusterVersion() != ""
+	return ok && self.Name == n.cfg.Name &&
+		slices.Equal(self.ClientURLs, config.URLStrings(n.cfg.AdvertiseClientURLs)) && m.ClusterVersion() != ""
 }
 
 func (n *Node) proposeMemberAttributes(ctx context.Context) error {

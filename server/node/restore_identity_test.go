@@ -36,8 +36,12 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 		return d.Metadata().ClusterID
 	}
 	with := func(name, file string, quota int64) storage.RestoreOptions {
-		info := state.KeyspaceInfo{ID: state.KeyspaceID(engine.FirstKeyspacePrefix), Name: name, Settings: state.KeyspaceSettings{QuotaBytes: quota}}
-		return storage.RestoreOptions{SnapshotPath: empty, AdditionalKeyspaces: []storage.RestoredKeyspace{{Info: info, SnapshotPath: file}}}
+		info := state.KeyspaceInfo{
+			ID: state.KeyspaceID(engine.FirstKeyspacePrefix), Name: name, Settings: state.KeyspaceSettings{QuotaBytes: quota},
+		}
+		return storage.RestoreOptions{
+			SnapshotPath: empty, AdditionalKeyspaces: []storage.RestoredKeyspace{{Info: info, SnapshotPath: file}},
+		}
 	}
 	seen := map[string]string{}
 	for name, o := range map[string]storage.RestoreOptions{
@@ -96,7 +100,8 @@ func TestAgeOfTheCluster(t *testing.T) {
 	configs := threeConfigs(t)
 	first, second := configs[0], configs[1]
 	first.InitialCluster = first.Name + "=" + first.AdvertisePeerURLs[0].String()
-	second.InitialCluster, second.InitialClusterState = first.InitialCluster+","+second.Name+"="+second.AdvertisePeerURLs[0].String(), "existing"
+	second.InitialCluster, second.InitialClusterState =
+		first.InitialCluster+","+second.Name+"="+second.AdvertisePeerURLs[0].String(), "existing"
 	if err := storage.Restore(t.Context(), first, storage.RestoreOptions{SnapshotPath: emptySnapshot(t)}); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +111,8 @@ func TestAgeOfTheCluster(t *testing.T) {
 	if since < begin {
 		t.Errorf("the restored cluster exists since %d, but has first started at %d", since, begin)
 	}
-	if _, err := clientOf(t, first.ListenClientURLs[0].Host).MemberAddAsLearner(t.Context(), []string{second.AdvertisePeerURLs[0].String()}); err != nil {
+	if _, err := clientOf(t, first.ListenClientURLs[0].Host).
+		MemberAddAsLearner(t.Context(), []string{second.AdvertisePeerURLs[0].String()}); err != nil {
 		t.Fatal(err)
 	}
 	if got := startReady(t, second)[0].dataDir.Metadata().ClusterStartUnixMillis; got != since {

@@ -75,12 +75,16 @@ func TestInterruptedRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = d.WriteMetadata(datadir.MemberMetadata{FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "1", MemberID: "1", RestoreInProgress: true})
+	err = d.WriteMetadata(datadir.MemberMetadata{
+		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "1",
+		MemberID: "1", RestoreInProgress: true,
+	})
 	if err := errors.Join(err, os.Mkdir(filepath.Join(c.DataDir, "engine"), 0o700), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	var exitErr *exit.Error
-	if _, err := Start(t.Context(), c); !errors.As(err, &exitErr) || exitErr.Code != exit.DataCorrupt || !strings.Contains(err.Error(), "a restore into the data dir") {
+	if _, err := Start(t.Context(), c); !errors.As(err, &exitErr) || exitErr.Code != exit.DataCorrupt ||
+		!strings.Contains(err.Error(), "a restore into the data dir") {
 		t.Fatalf("a member starts on half a restore: %v", err)
 	}
 	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); err != nil {
@@ -93,7 +97,8 @@ func TestInterruptedRestore(t *testing.T) {
 	if err := n.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); !errors.As(err, &exitErr) || exitErr.Code != exit.WrongDataDir {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); !errors.As(err, &exitErr) ||
+		exitErr.Code != exit.WrongDataDir {
 		t.Errorf("a restore over a member's data: %v", err)
 	}
 }
@@ -163,7 +168,8 @@ func TestKeyspaceMissingFromBackup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := defaultConfig(t)
 			c.KeyspaceDomain = keyspaceDomain
-			if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file, RevisionBumpAmount: 10_000, AdditionalKeyspaces: restored}); err != nil {
+			if err := storage.Restore(t.Context(), c,
+				storage.RestoreOptions{SnapshotPath: file, RevisionBumpAmount: 10_000, AdditionalKeyspaces: restored}); err != nil {
 				t.Fatal(err)
 			}
 			n := startReady(t, c)[0]
@@ -173,7 +179,8 @@ func TestKeyspaceMissingFromBackup(t *testing.T) {
 			if err != nil || put.Header.Revision <= 10_000 {
 				t.Fatalf("the next revision is %+v, %v", put, err)
 			}
-			if r := <-client.Watch(t.Context(), "", clientv3.WithPrefix(), clientv3.WithRev(5_001)); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
+			if r := <-client.Watch(t.Context(), "", clientv3.WithPrefix(),
+				clientv3.WithRev(5_001)); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
 				t.Errorf("the watcher gets %+v, %v", r, r.Err())
 			}
 			// A lower ID may have belonged to a lost keyspace.
@@ -198,7 +205,8 @@ func TestImportIntoARestoredCluster(t *testing.T) {
 	file := exported(t, from, "a")
 	c := defaultConfig(t)
 	c.KeyspaceDomain = keyspaceDomain
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: emptySnapshot(t), RevisionBumpAmount: 10_000}); err != nil {
+	if err := storage.Restore(t.Context(), c,
+		storage.RestoreOptions{SnapshotPath: emptySnapshot(t), RevisionBumpAmount: 10_000}); err != nil {
 		t.Fatal(err)
 	}
 	n := startReady(t, c)[0]

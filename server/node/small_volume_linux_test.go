@@ -66,7 +66,8 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 			if err != nil || v.FreeBytes < 4<<20 {
 				t.Errorf("round %d: the volume has %d bytes left, %v", round, v.FreeBytes, err)
 			}
-			t.Logf("round %d: %d MiB of the volume are free, the groups hold %+v", round, v.FreeBytes>>20, n.firstGroupDriver.Machine().Size())
+			t.Logf("round %d: %d MiB of the volume are free, the groups hold %+v", round, v.FreeBytes>>20,
+				n.firstGroupDriver.Machine().Size())
 			freeSpaceAndDisarm(t, n)
 			if err := n.Stop(t.Context()); err != nil {
 				t.Fatal(err)

@@ -25,7 +25,9 @@ import (
 )
 
 // restoreAt restores a keyspace through the client's endpoint.
-func restoreAt(ctx context.Context, c *clientv3.Client, r *metastorepb.KeyspaceImportRequest, file []byte) (*metastorepb.KeyspaceImportResponse, error) {
+func restoreAt(
+	ctx context.Context, c *clientv3.Client, r *metastorepb.KeyspaceImportRequest, file []byte,
+) (*metastorepb.KeyspaceImportResponse, error) {
 	s, err := metastorepb.NewKeyspacesClient(c.ActiveConnection()).Import(ctx)
 	for more := true; err == nil && more; more = len(file) > 0 {
 		r.Blob = file[:min(len(file), 64<<10)]
@@ -118,7 +120,11 @@ func TestClientsRestoreTheirKeyspace(t *testing.T) {
 			{"the default keyspace", root, restore("default"), file, codes.PermissionDenied},
 			{"a new keyspace", root, &metastorepb.KeyspaceImportRequest{Name: "c"}, file, codes.PermissionDenied},
 			{"its own name as a new one", root, &metastorepb.KeyspaceImportRequest{Name: "a"}, file, codes.PermissionDenied},
-			{"other limits", root, &metastorepb.KeyspaceImportRequest{Restore: true, Settings: &metastorepb.KeyspaceSettings{Watchers: &watchers}}, file, codes.InvalidArgument},
+			{
+				"other limits", root,
+				&metastorepb.KeyspaceImportRequest{Restore: true, Settings: &metastorepb.KeyspaceSettings{Watchers: &watchers}},
+				file, codes.InvalidArgument,
+			},
 			{"half a file", root, restore("a"), file[:len(file)/2], codes.InvalidArgument},
 			{"a damaged file", root, restore("a"), bytes.Replace(file, []byte("old"), []byte("odd"), 1), codes.InvalidArgument},
 		} {
@@ -157,7 +163,8 @@ func TestTenantRestoreRespectsQuota(t *testing.T) {
 		}
 	}
 	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{QuotaBytes: ptr(20_000)})
-	if _, err := restoreAt(t.Context(), a, &metastorepb.KeyspaceImportRequest{Restore: true}, exported(t, n, "large")); status.Code(err) != codes.ResourceExhausted {
+	if _, err := restoreAt(t.Context(), a, &metastorepb.KeyspaceImportRequest{Restore: true},
+		exported(t, n, "large")); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a restore beyond the quota: %v", err)
 	}
 	// A file that exceeds the quota is rejected before its upload completes.
@@ -249,7 +256,8 @@ func TestTenantRestoreCannotExhaustRevisions(t *testing.T) {
 		_, err := restoreAt(t.Context(), a, &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: true}, file)
 		return err
 	}
-	if err := restore(compactedAt(t, 1<<48+1)); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "exceeds the maximum") {
+	if err := restore(compactedAt(t, 1<<48+1)); status.Code(err) != codes.InvalidArgument ||
+		!strings.Contains(err.Error(), "exceeds the maximum") {
 		t.Errorf("a revision that is too high: %v", err)
 	}
 	if err := restore(compactedAt(t, 1<<48)); err != nil {

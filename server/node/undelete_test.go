@@ -88,7 +88,8 @@ func TestUndelete(t *testing.T) {
 		retired := in.Machine().SoftDeletedKeyspaceByID(id)
 		u.before, u.leases = contents(t, retired), fmt.Sprint(retired.Leases().ListIDs())
 		for _, n := range nodes {
-			_, err := pb.NewKVClient(clientFor(t, n, u.name+"."+keyspaceDomain).ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+			_, err := pb.NewKVClient(clientFor(t, n, u.name+"."+keyspaceDomain).ActiveConnection()).
+				Range(ctx, &pb.RangeRequest{Key: []byte("k")})
 			if status.Code(err) != codes.NotFound {
 				t.Errorf("a read from %s: %v", u.name, err)
 			}
@@ -96,7 +97,8 @@ func TestUndelete(t *testing.T) {
 		all = append(all, u)
 	}
 	list, err := keyspacesOf(t, nodes[2]).List(ctx, &metastorepb.KeyspaceListRequest{Deleted: true})
-	if err != nil || len(list.Deleted) != 3 || list.Deleted[2].Name != "g3" || list.Deleted[2].SizeBytes == 0 || list.Deleted[2].KeptUntil == 0 {
+	if err != nil || len(list.Deleted) != 3 || list.Deleted[2].Name != "g3" || list.Deleted[2].SizeBytes == 0 ||
+		list.Deleted[2].KeptUntil == 0 {
 		t.Errorf("deleted: %v, %v", list, err)
 	}
 	time.Sleep((ttl + 2) * time.Second) // Wait for longer than the lease TTL.
@@ -149,7 +151,9 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never been used")
 	last := n.raftGroups.Catalog().SoftDeletedKeyspaces()[1]
 	for _, id := range []uint32{0, uint32(last.ID) + 1} { // A retried delete must not purge the soft-deleted keyspaces.
-		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.raftGroups.Catalog().SoftDeletedKeyspaces()) != 2 {
+		if _, err := s.Delete(ctx,
+			&metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound ||
+			len(n.raftGroups.Catalog().SoftDeletedKeyspaces()) != 2 {
 			t.Errorf("a deletion with the ID %d: %v", id, err)
 		}
 	}
@@ -190,7 +194,8 @@ func TestFullMemberPurgesDeletedKeyspaces(t *testing.T) {
 	for i := 0; i < 12 && err == nil; i++ {
 		err = file.Send(&metastorepb.KeyspaceImportRequest{Name: "d", Blob: make([]byte, 1<<20)})
 	}
-	if _, err = file.CloseAndRecv(); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "metastore keyspace delete a --now --id=") {
+	if _, err = file.CloseAndRecv(); status.Code(err) != codes.ResourceExhausted ||
+		!strings.Contains(err.Error(), "metastore keyspace delete a --now --id=") {
 		t.Errorf("an import: %v", err)
 	}
 }
@@ -212,7 +217,8 @@ func TestShouldPurgeEarly(t *testing.T) {
 		{90, 90, -1, true, time.Hour, true},
 		{90, 90, -1, true, 0, false},
 	} {
-		if got := shouldPurgeDeletedKeyspaceEarly(engine.SpaceUsage{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.isVolumeFull, c.ago); got != c.want {
+		if got := shouldPurgeDeletedKeyspaceEarly(engine.SpaceUsage{TotalBytes: c.total, UsedBytes: c.used}, c.quota,
+			c.isVolumeFull, c.ago); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}

@@ -101,11 +101,18 @@ func TestTenantRestoreRejectsHandcraftedFiles(t *testing.T) {
 	}{
 		{"users with many ranges", manyRanges(t), codes.ResourceExhausted, "users and roles"},
 		{"leases", manyLeases(), codes.ResourceExhausted, "1000 leases"},
-		{"the last revision", etcdBuckets{"meta": {"finishedCompactRev": []byte(number(math.MaxInt64) + "_" + number(0))}}, codes.InvalidArgument, "revision 9223372036854775807 exceeds"},
-		{"a value that no request can have", etcdBuckets{"key": {number(2) + "_" + number(0): make([]byte, 3<<20)}}, codes.InvalidArgument, "too long"},
+		{
+			"the last revision", etcdBuckets{"meta": {"finishedCompactRev": []byte(number(math.MaxInt64) + "_" + number(0))}},
+			codes.InvalidArgument, "revision 9223372036854775807 exceeds",
+		},
+		{
+			"a value that no request can have", etcdBuckets{"key": {number(2) + "_" + number(0): make([]byte, 3<<20)}},
+			codes.InvalidArgument, "too long",
+		},
 	} {
 		r := &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: true}
-		if _, err := restoreAt(t.Context(), a, r, etcdDatabase(t, c.buckets)); status.Code(err) != c.code || !strings.Contains(err.Error(), c.message) {
+		if _, err := restoreAt(t.Context(), a, r, etcdDatabase(t, c.buckets)); status.Code(err) != c.code ||
+			!strings.Contains(err.Error(), c.message) {
 			t.Errorf("%s: %v, want %s with %q", c.name, err, c.code, c.message)
 		}
 	}

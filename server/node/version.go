@@ -29,7 +29,9 @@ func (n *Node) reconcileClusterVersion(ctx context.Context) {
 		}
 		from, to := m.ClusterVersion(), desiredClusterVersion(m)
 		if from == "" || from == to || !n.firstGroupDriver.Status().IsLeader() {
-			continue // The version is unchanged, or this member is not the leader, or the cluster has no version yet (publishMemberAttributes sets the first one).
+			// The version is unchanged, or this member is not the leader, or the cluster has no version yet
+			// (publishMemberAttributes sets the first one).
+			continue
 		}
 		if err := n.setClusterVersion(ctx, to); err != nil {
 			n.cfg.Logger.Warn("failed to update the cluster version; will retry", "from", from, "to", to, "error", err)

@@ -103,6 +103,8 @@ func (t tenantServerAdapter) RequireAdmin(ctx context.Context) error {
 
 func (t tenantServerAdapter) RestoreLock() chan struct{} { return t.tenantAPI.restoreLock }
 
-func (t tenantServerAdapter) ExportSnapshot(ctx context.Context, recheck func() error, send func(chunk []byte, remaining int64) error) error {
+func (t tenantServerAdapter) ExportSnapshot(
+	ctx context.Context, recheck func() error, send func(chunk []byte, remaining int64) error,
+) error {
 	return t.tenantAPI.server.sendSnapshot(ctx, t.tenantAPI.exportSemaphore, recheck, send)
 }

@@ -34,7 +34,8 @@ func (s *authServer) checkAuthStoreSize(kind state.CommandKind, r proto.Message)
 	if s.tenantAPI == nil || !kind.AddsAuthData() || s.backend.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
 		return nil
 	}
-	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace must not exceed %d bytes", access.MaxAuthStoreBytes)
+	return status.Errorf(codes.ResourceExhausted,
+		"etcdserver: the users and roles of a keyspace must not exceed %d bytes", access.MaxAuthStoreBytes)
 }
 
 // proposeAuthChange proposes a change to the auth store and returns its typed response.
@@ -127,7 +128,9 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 }
 
 // UserChangePassword accepts either a password or, as etcd does, a hash computed by the client.
-func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
+func (s *authServer) UserChangePassword(
+	ctx context.Context, r *pb.AuthUserChangePasswordRequest,
+) (*pb.AuthUserChangePasswordResponse, error) {
 	if r.Password != "" {
 		var err error
 		if r.HashedPassword, err = s.hashPassword(ctx, r.Password); err != nil {
@@ -169,7 +172,9 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 // RoleGrantPermission grants a permission, replacing the role's earlier grants for the same range. Below
 // state.FeatureLevelReplacePermission, the cluster may contain old members that cannot replace a grant. The
 // earlier grant is then revoked in a separate proposal first.
-func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
+func (s *authServer) RoleGrantPermission(
+	ctx context.Context, r *pb.AuthRoleGrantPermissionRequest,
+) (*pb.AuthRoleGrantPermissionResponse, error) {
 	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
@@ -187,6 +192,8 @@ func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGran
 	return proposeAuthChange[*pb.AuthRoleGrantPermissionResponse](ctx, s, state.KindRoleGrantPermission, r)
 }
 
-func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
+func (s *authServer) RoleRevokePermission(
+	ctx context.Context, r *pb.AuthRoleRevokePermissionRequest,
+) (*pb.AuthRoleRevokePermissionResponse, error) {
 	return proposeAuthChange[*pb.AuthRoleRevokePermissionResponse](ctx, s, state.KindRoleRevokePermission, r)
 }

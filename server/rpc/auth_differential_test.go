@@ -220,15 +220,20 @@ func cleanHeader(m proto.Message) {
 // populate makes sure that root exists and is an administrator, and that a user has some permissions.
 func (d *authComparison) populate() {
 	d.t.Helper()
-	call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName, &pb.AuthUserAddRequest{Name: "root", Password: "root"}, nil)
+	call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName,
+		&pb.AuthUserAddRequest{Name: "root", Password: "root"}, nil)
 	call[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, "root", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
-	call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root", pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}, nil)
+	call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root", pb.Auth_UserGrantRole_FullMethodName,
+		&pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}, nil)
 	call[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, "root", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
 	d.authenticate("root", "root")
 	for _, u := range []string{"u1", "u2"} {
-		call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName, &pb.AuthUserAddRequest{Name: u, Password: u}, nil)
-		call[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, "root", pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: "r1"}, nil)
-		call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root", pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: u, Role: "r1"}, nil)
+		call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName,
+			&pb.AuthUserAddRequest{Name: u, Password: u}, nil)
+		call[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, "root", pb.Auth_RoleAdd_FullMethodName,
+			&pb.AuthRoleAddRequest{Name: "r1"}, nil)
+		call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root",
+			pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: u, Role: "r1"}, nil)
 		d.authenticate(u, u)
 	}
 }
@@ -284,25 +289,31 @@ func (d *authComparison) manage(as string) {
 		call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, as, pb.Auth_UserAdd_FullMethodName, r, nil)
 	case 2:
 		if user != "root" || d.chance(20) {
-			call[*pb.AuthUserDeleteRequest, *pb.AuthUserDeleteResponse](d, as, pb.Auth_UserDelete_FullMethodName, &pb.AuthUserDeleteRequest{Name: user}, nil)
+			call[*pb.AuthUserDeleteRequest, *pb.AuthUserDeleteResponse](d, as, pb.Auth_UserDelete_FullMethodName,
+				&pb.AuthUserDeleteRequest{Name: user}, nil)
 		}
 	case 3:
 		r := &pb.AuthUserChangePasswordRequest{Name: user, Password: user}
 		if user != "root" && d.chance(20) {
 			r.Password, r.HashedPassword = "", d.pick("", "*", "aGFzaA==")
 		}
-		call[*pb.AuthUserChangePasswordRequest, *pb.AuthUserChangePasswordResponse](d, as, pb.Auth_UserChangePassword_FullMethodName, r, nil)
+		call[*pb.AuthUserChangePasswordRequest, *pb.AuthUserChangePasswordResponse](d, as,
+			pb.Auth_UserChangePassword_FullMethodName, r, nil)
 	case 4, 5:
 		if role == "root" && user != "root" && d.chance(80) {
 			role = "r1"
 		}
-		call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, as, pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: user, Role: role}, nil)
+		call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, as, pb.Auth_UserGrantRole_FullMethodName,
+			&pb.AuthUserGrantRoleRequest{User: user, Role: role}, nil)
 	case 6:
-		call[*pb.AuthUserRevokeRoleRequest, *pb.AuthUserRevokeRoleResponse](d, as, pb.Auth_UserRevokeRole_FullMethodName, &pb.AuthUserRevokeRoleRequest{Name: user, Role: role}, nil)
+		call[*pb.AuthUserRevokeRoleRequest, *pb.AuthUserRevokeRoleResponse](d, as,
+			pb.Auth_UserRevokeRole_FullMethodName, &pb.AuthUserRevokeRoleRequest{Name: user, Role: role}, nil)
 	case 7, 8:
-		call[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, as, pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: role}, nil)
+		call[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, as, pb.Auth_RoleAdd_FullMethodName,
+			&pb.AuthRoleAddRequest{Name: role}, nil)
 	case 9:
-		call[*pb.AuthRoleDeleteRequest, *pb.AuthRoleDeleteResponse](d, as, pb.Auth_RoleDelete_FullMethodName, &pb.AuthRoleDeleteRequest{Role: role}, nil)
+		call[*pb.AuthRoleDeleteRequest, *pb.AuthRoleDeleteResponse](d, as, pb.Auth_RoleDelete_FullMethodName,
+			&pb.AuthRoleDeleteRequest{Role: role}, nil)
 	case 10, 11:
 		r := &pb.AuthRoleGrantPermissionRequest{Name: role}
 		if d.chance(95) {
@@ -315,11 +326,13 @@ func (d *authComparison) manage(as string) {
 			}
 			d.ends[string(r.Perm.Key)] = r.Perm.RangeEnd
 		}
-		call[*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleGrantPermissionResponse](d, as, pb.Auth_RoleGrantPermission_FullMethodName, r, nil)
+		call[*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleGrantPermissionResponse](d, as,
+			pb.Auth_RoleGrantPermission_FullMethodName, r, nil)
 	case 12:
 		key, end := d.bounds()
 		r := &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}
-		call[*pb.AuthRoleRevokePermissionRequest, *pb.AuthRoleRevokePermissionResponse](d, as, pb.Auth_RoleRevokePermission_FullMethodName, r, nil)
+		call[*pb.AuthRoleRevokePermissionRequest, *pb.AuthRoleRevokePermissionResponse](d, as,
+			pb.Auth_RoleRevokePermission_FullMethodName, r, nil)
 	case 13:
 		if d.chance(50) {
 			call[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, as, pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
@@ -335,11 +348,13 @@ func (d *authComparison) ask(as string) {
 	case 0:
 		call[*pb.AuthStatusRequest, *pb.AuthStatusResponse](d, as, pb.Auth_AuthStatus_FullMethodName, &pb.AuthStatusRequest{}, nil)
 	case 1:
-		call[*pb.AuthUserGetRequest, *pb.AuthUserGetResponse](d, as, pb.Auth_UserGet_FullMethodName, &pb.AuthUserGetRequest{Name: d.user()}, nil)
+		call[*pb.AuthUserGetRequest, *pb.AuthUserGetResponse](d, as, pb.Auth_UserGet_FullMethodName,
+			&pb.AuthUserGetRequest{Name: d.user()}, nil)
 	case 2:
 		call[*pb.AuthUserListRequest, *pb.AuthUserListResponse](d, as, pb.Auth_UserList_FullMethodName, &pb.AuthUserListRequest{}, nil)
 	case 3:
-		call[*pb.AuthRoleGetRequest, *pb.AuthRoleGetResponse](d, as, pb.Auth_RoleGet_FullMethodName, &pb.AuthRoleGetRequest{Role: d.role()}, nil)
+		call[*pb.AuthRoleGetRequest, *pb.AuthRoleGetResponse](d, as, pb.Auth_RoleGet_FullMethodName,
+			&pb.AuthRoleGetRequest{Role: d.role()}, nil)
 	case 4:
 		call[*pb.AuthRoleListRequest, *pb.AuthRoleListResponse](d, as, pb.Auth_RoleList_FullMethodName, &pb.AuthRoleListRequest{}, nil)
 	}
@@ -428,11 +443,14 @@ func (d *authComparison) leases(as string) {
 	id := d.leaseID()
 	switch d.rng.Intn(6) {
 	case 0, 1:
-		call[*pb.LeaseGrantRequest, *pb.LeaseGrantResponse](d, as, pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: 1000}, nil)
+		call[*pb.LeaseGrantRequest, *pb.LeaseGrantResponse](d, as, pb.Lease_LeaseGrant_FullMethodName,
+			&pb.LeaseGrantRequest{ID: id, TTL: 1000}, nil)
 	case 2:
-		call[*pb.LeaseRevokeRequest, *pb.LeaseRevokeResponse](d, as, pb.Lease_LeaseRevoke_FullMethodName, &pb.LeaseRevokeRequest{ID: id}, nil)
+		call[*pb.LeaseRevokeRequest, *pb.LeaseRevokeResponse](d, as, pb.Lease_LeaseRevoke_FullMethodName,
+			&pb.LeaseRevokeRequest{ID: id}, nil)
 	case 3:
-		call[*pb.LeaseKeepAliveRequest, *pb.LeaseKeepAliveResponse](d, as, pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: id}, nil)
+		call[*pb.LeaseKeepAliveRequest, *pb.LeaseKeepAliveResponse](d, as, pb.Lease_LeaseKeepAlive_FullMethodName,
+			&pb.LeaseKeepAliveRequest{ID: id}, nil)
 	case 4:
 		r := &pb.LeaseTimeToLiveRequest{ID: id, Keys: d.chance(70)}
 		call(d, as, pb.Lease_LeaseTimeToLive_FullMethodName, r, func(r *pb.LeaseTimeToLiveResponse) {
@@ -463,10 +481,12 @@ func (d *authComparison) maintain(as string) {
 	case 4:
 		call(d, as, pb.Maintenance_HashKV_FullMethodName, &pb.HashKVRequest{}, func(r *pb.HashKVResponse) { proto.Reset(r) })
 	case 5:
-		call[*pb.MemberRemoveRequest, *pb.MemberRemoveResponse](d, as, pb.Cluster_MemberRemove_FullMethodName, &pb.MemberRemoveRequest{ID: 7}, nil)
+		call[*pb.MemberRemoveRequest, *pb.MemberRemoveResponse](d, as, pb.Cluster_MemberRemove_FullMethodName,
+			&pb.MemberRemoveRequest{ID: 7}, nil)
 	case 6:
 		call(d, as, pb.Cluster_MemberList_FullMethodName, &pb.MemberListRequest{}, func(r *pb.MemberListResponse) { proto.Reset(r) })
 	case 7:
-		call[*pb.CompactionRequest, *pb.CompactionResponse](d, as, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{Revision: 1 << 40}, nil)
+		call[*pb.CompactionRequest, *pb.CompactionResponse](d, as, pb.KV_Compact_FullMethodName,
+			&pb.CompactionRequest{Revision: 1 << 40}, nil)
 	}
 }

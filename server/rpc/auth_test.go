@@ -116,7 +116,8 @@ func TestPasswordsAreHashedBeforeTheyAreProposed(t *testing.T) {
 	root := a.as(t, "root", "top-secret")
 	for _, err := range []error{
 		failure(a.auth.UserChangePassword(root, &pb.AuthUserChangePasswordRequest{Name: "u", Password: "better"})),
-		failure(a.auth.UserAdd(root, &pb.AuthUserAddRequest{Name: "cert", Password: "unused-secret", Options: &authpb.UserAddOptions{NoPassword: true}})),
+		failure(a.auth.UserAdd(root,
+			&pb.AuthUserAddRequest{Name: "cert", Password: "unused-secret", Options: &authpb.UserAddOptions{NoPassword: true}})),
 	} {
 		if err != nil {
 			t.Fatal(err)
@@ -249,7 +250,9 @@ func TestGatewayPassesTokens(t *testing.T) {
 	defer g.Stop()
 	defer func() { _ = gateway.Close() }()
 	md, _ := metadata.FromOutgoingContext(a.as(t, "u", "secret"))
-	for token, want := range map[string]int{md.Get(rpctypes.TokenFieldNameGRPC)[0]: http.StatusOK, "x.1": http.StatusUnauthorized, "": http.StatusBadRequest} {
+	for token, want := range map[string]int{
+		md.Get(rpctypes.TokenFieldNameGRPC)[0]: http.StatusOK, "x.1": http.StatusUnauthorized, "": http.StatusBadRequest,
+	} {
 		body := fmt.Sprintf(`{"key":%q}`, base64.StdEncoding.EncodeToString([]byte("a")))
 		r := httptest.NewRequest(http.MethodPost, "/v3/kv/range", strings.NewReader(body))
 		if token != "" {

@@ -33,7 +33,8 @@ func (s *Server) identifyCaller(ctx context.Context) (auth.Identity, error) {
 		return s.identifyClusterAdmin(ctx, users)
 	}
 	if s.tenantAPI != nil && users.Enabled() && hasKeyspaceHeader(ctx) {
-		return auth.Identity{User: "root", Revision: users.Revision()}, nil // routing has verified that the caller is a cluster administrator
+		// Routing has verified that the caller is a cluster administrator.
+		return auth.Identity{User: "root", Revision: users.Revision()}, nil
 	}
 	return s.identifyUserWithCache(ctx, users)
 }

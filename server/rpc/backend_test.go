@@ -81,14 +81,18 @@ func newMember(t testing.TB, o watch.Options) *member {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() })
-	self := state.Member{ID: testMember, Name: "one", PeerURLs: []string{"http://127.0.0.1:2380"}, ClientURLs: []string{"http://127.0.0.1:2379"}}
+	self := state.Member{
+		ID: testMember, Name: "one", PeerURLs: []string{"http://127.0.0.1:2380"}, ClientURLs: []string{"http://127.0.0.1:2379"},
+	}
 	if err := m.Bootstrap(testCluster, []state.Member{self}); err != nil {
 		t.Fatal(err)
 	}
 	m.Leases().Promote(time.Now(), 0)
 	return &member{
 		m: m, hub: watch.NewHub(m.KV(), o), index: 1, changed: make(chan struct{}), current: make(chan struct{}),
-		status: raftgroup.Status{ClusterID: testCluster, ID: testMember, LeaderID: testMember, Term: 5, CommitIndex: 1, AppliedIndex: 1, LeaderChangeCount: 1},
+		status: raftgroup.Status{
+			ClusterID: testCluster, ID: testMember, LeaderID: testMember, Term: 5, CommitIndex: 1, AppliedIndex: 1, LeaderChangeCount: 1,
+		},
 	}
 }
 

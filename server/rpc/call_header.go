@@ -47,7 +47,8 @@ func (s *Server) parseCallMetadata(ctx context.Context, m *registeredMethod) *ca
 			h.unknownHostCaller = s.keyspaceRouter.findUnknownHostCaller(ctx)
 		}
 	}
-	if version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(version) == 0 || utf8.ValidString(version[0]) {
+	if version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(version) == 0 ||
+		utf8.ValidString(version[0]) {
 		h.requestCounter = s.requestMetrics.RequestCounter(kind, version)
 	}
 	leader := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)

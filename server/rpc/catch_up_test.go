@@ -24,7 +24,8 @@ func TestRequestsWaitForCatchUp(t *testing.T) {
 	s.old.Store(true)
 	var header metadata.MD
 	_, err := pb.NewMaintenanceClient(s.conn).Status(t.Context(), &pb.StatusRequest{}, grpc.Header(&header))
-	if !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) || strings.Join(header[headerLastLogIndex], "") != "42" || strings.Join(header[headerMemberID], "") != fmt.Sprint(testMember) {
+	if !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) || strings.Join(header[headerLastLogIndex], "") != "42" ||
+		strings.Join(header[headerMemberID], "") != fmt.Sprint(testMember) {
 		t.Errorf("status: %v, with %v", err, header)
 	}
 	c := s.client

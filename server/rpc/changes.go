@@ -34,7 +34,8 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 		if err := reservation.Grow(maxBytes); err != nil {
 			return err
 		}
-		resp, err = changefeed.ReadChanges(sources, r, changefeed.ReadOptions{ClusterID: s.backend.Status().ClusterID, MaxResponseBytes: maxBytes, Now: s.jwtClock()})
+		resp, err = changefeed.ReadChanges(sources, r,
+			changefeed.ReadOptions{ClusterID: s.backend.Status().ClusterID, MaxResponseBytes: maxBytes, Now: s.jwtClock()})
 		return err
 	})
 	if err != nil {

@@ -60,7 +60,8 @@ func (s *Server) identifyClusterAdmin(ctx context.Context, users *auth.State) (a
 		return auth.Identity{}, errCertificateNoLongerTrusted
 	}
 	if client != nil && len(client.PeerCertificates) > 0 && len(client.VerifiedChains) == 0 {
-		grpcserver.ForceReconnect(ctx, true) // force a new TLS handshake: this one did not verify the certificate, which may have been renewed since
+		// Force a new TLS handshake: this one did not verify the certificate, which may have been renewed since.
+		grpcserver.ForceReconnect(ctx, true)
 	}
 	return auth.Identity{}, errNotAdministrator
 }

@@ -37,7 +37,9 @@ func (s *maintenanceServer) Downgrade(ctx context.Context, r *pb.DowngradeReques
 var errUnknownMethod = errors.New("etcdserver: unknown method")
 
 // validateAndSetDowngrade validates a downgrade to the given version and then calls set, unless set is nil.
-func (s *maintenanceServer) validateAndSetDowngrade(ctx context.Context, to string, set func(context.Context, *pb.DowngradeInfo) error) error {
+func (s *maintenanceServer) validateAndSetDowngrade(
+	ctx context.Context, to string, set func(context.Context, *pb.DowngradeInfo) error,
+) error {
 	target, err := parseMinorVersion(to)
 	if err != nil {
 		return rpctypes.ErrGRPCWrongDowngradeVersionFormat

@@ -34,7 +34,10 @@ func FuzzGateway(f *testing.F) {
 		{"/v3/kv/put", `{"key":"Zm9v","value":"YmFy","lease":"0","prev_kv":true}`},
 		{"/v3/kv/put", `{"key":17}`},
 		{"/v3/kv/range", `{"key":"AA==","range_end":"AA==","limit":"-1","sort_order":"DESCEND","sort_target":9}`},
-		{"/v3/kv/txn", `{"compare":[{"key":"YQ==","target":"VALUE","value":"Yg=="}],"success":[{"requestPut":{"key":"YQ=="}}],"failure":[{"request_txn":{"success":[{}]}}]}`},
+		{
+			"/v3/kv/txn",
+			`{"compare":[{"key":"YQ==","target":"VALUE","value":"Yg=="}],"success":[{"requestPut":{"key":"YQ=="}}],"failure":[{"request_txn":{"success":[{}]}}]}`,
+		},
 		{"/v3/kv/txn", `{"compare":[null],"success":[null]}`},
 		{"/v3/kv/compaction", `{"revision":"99999999999999999999"}`},
 		{"/v3/lease/grant", `{"TTL":1e3,"ID":"-1"}`},

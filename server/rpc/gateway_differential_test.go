@@ -138,7 +138,10 @@ func TestSameGatewayAsEtcd(t *testing.T) {
 	post("/v3/kv/range", `{"key":"Zm9v","revision":"77"}`)
 	post("/v3/kv/range", `{"key":"Zm9v","sort_order":"DESCEND","sort_target":"VERSION","limit":"1"}`)
 	post("/v3/kv/range", `{"key":"Zm9v","sort_order":7}`)
-	post("/v3/kv/txn", `{"compare":[{"target":"CREATE","key":"Zm9v","createRevision":"2","result":"EQUAL"}],"success":[{"requestPut":{"key":"Zm9v","value":"eA=="}}]}`)
+	post(
+		"/v3/kv/txn",
+		`{"compare":[{"target":"CREATE","key":"Zm9v","createRevision":"2","result":"EQUAL"}],"success":[{"requestPut":{"key":"Zm9v","value":"eA=="}}]}`,
+	)
 	post("/v3/kv/txn", `{"success":[{"requestPut":{"key":"Zm9v"}},{"requestPut":{"key":"Zm9v"}}]}`)
 	post("/v3/kv/compaction", `{"revision":"3"}`)
 	post("/v3/kv/compaction", `{"revision":"3"}`)

@@ -19,7 +19,8 @@ import (
 // newHTTPEndpoints creates the HTTP endpoints of this Server, which expose the metrics in r.
 func (s *Server) newHTTPEndpoints(r *prometheus.Registry) *httpapi.Endpoints {
 	return httpapi.New(httpapi.Options{
-		Member: httpMemberAdapter{s.backend, s}, MetricsRegistry: r, HealthCheckMetrics: s.healthCheckMetrics, EtcdVersion: EtcdVersion, MetaStoreVersion: Version,
+		Member: httpMemberAdapter{s.backend, s}, MetricsRegistry: r, HealthCheckMetrics: s.healthCheckMetrics,
+		EtcdVersion: EtcdVersion, MetaStoreVersion: Version,
 		IsKeyspaceHost: s.isKeyspaceHost, Logger: s.opts.Logger,
 	})
 }
@@ -56,7 +57,8 @@ func (s *Server) isKeyspaceHost(host string) bool {
 // NewGateway creates the JSON gateway for the services that Register has registered with g. Close the gateway
 // before stopping g.
 func (s *Server) NewGateway(g interface{ Serve(net.Listener) error }) (*httpapi.Gateway, error) {
-	return httpapi.NewGateway(g, httpapi.GatewayTarget{HasCommonNameIdentity: s.hasCommonNameIdentity}, s.responseMemoryBudget, s.opts.Logger)
+	return httpapi.NewGateway(g, httpapi.GatewayTarget{HasCommonNameIdentity: s.hasCommonNameIdentity},
+		s.responseMemoryBudget, s.opts.Logger)
 }
 
 // hasCommonNameIdentity reports whether an HTTP client presents a certificate whose common name would

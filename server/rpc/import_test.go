@@ -51,7 +51,8 @@ func newImporting(t *testing.T) *importing {
 	b := newMember(t, watch.Options{})
 	i := &importing{oneKeyspace: oneKeyspace{b: b}}
 	var err error
-	if i.Server, err = New(b, Options{Keyspaces: i, SnapshotUploadDir: t.TempDir(), Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}); err != nil {
+	if i.Server, err = New(b,
+		Options{Keyspaces: i, SnapshotUploadDir: t.TempDir(), Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}); err != nil {
 		t.Fatal(err)
 	}
 	return i
@@ -125,7 +126,8 @@ func TestImportWithACostlyHash(t *testing.T) {
 	if r, _, err := i.Server.backend.Propose(t.Context(), state.Command{Kind: state.KindUserAdd, Body: body}); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	if err := i.upload(t.Context(), func() {}); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "bcrypt cost 20") {
+	if err := i.upload(t.Context(), func() {}); status.Code(err) != codes.InvalidArgument ||
+		!strings.Contains(err.Error(), "bcrypt cost 20") {
 		t.Errorf("the import: %v", err)
 	}
 }
@@ -179,7 +181,8 @@ func TestImportFailsWhenPartitioned(t *testing.T) {
 		c := &partitionedMember{importing: i}
 		i.opts.Keyspaces = c
 		k := i.Server.backend.Keyspace()
-		if err := admin.NewKeyspacesServer(i.Server.adminOptions()).LoadSnapshot(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
+		if err := admin.NewKeyspacesServer(i.Server.adminOptions()).
+			LoadSnapshot(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
 			t.Errorf("after %d parts: %v", c.filled, err)
 		}
 	})
@@ -238,14 +241,16 @@ func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
 	g := &growing{importing: i, grow: func() {
-		if _, err := (&kvServer{Server: i.Server}).Put(t.Context(), &pb.PutRequest{Key: []byte("b"), Value: make([]byte, 950_000)}); err != nil {
+		if _, err := (&kvServer{Server: i.Server}).Put(t.Context(),
+			&pb.PutRequest{Key: []byte("b"), Value: make([]byte, 950_000)}); err != nil {
 			t.Fatal(err)
 		}
 	}}
 	i.opts.Keyspaces, i.opts.QuotaBytes = g, 1_000_000
 	i.intake = i.newIntake()
 	k := i.Server.backend.Keyspace()
-	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenantRestore(tenantServerAdapter{newTenantAPI(i.Server, k)}).LoadSnapshot(t.Context(), k, file)
+	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenantRestore(tenantServerAdapter{newTenantAPI(i.Server, k)}).
+		LoadSnapshot(t.Context(), k, file)
 	if !errors.Is(err, status.Error(codes.Unavailable, metastorepb.NoRoomNow)) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}

@@ -38,22 +38,32 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 	var requests []proto.Message
 	for range requestCount {
 		key := pick("", "a", "b", "c", "long "+strings.Repeat("x", 300))
-		put := &pb.PutRequest{Key: key, Value: pick("", "1", strings.Repeat("v", 9000)), Lease: int64(rng.IntN(3)), PrevKv: rng.IntN(9) == 0, IgnoreLease: rng.IntN(9) == 0, IgnoreValue: rng.IntN(9) == 0}
+		put := &pb.PutRequest{
+			Key: key, Value: pick("", "1", strings.Repeat("v", 9000)), Lease: int64(rng.IntN(3)),
+			PrevKv: rng.IntN(9) == 0, IgnoreLease: rng.IntN(9) == 0, IgnoreValue: rng.IntN(9) == 0,
+		}
 		switch rng.IntN(5) {
 		case 0:
 			requests = append(requests, put)
 		case 1:
 			r := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}}
 			for range rng.IntN(4) {
-				r.Compare = append(r.Compare, &pb.Compare{Key: pick("", "a", "b", "c", "d"), Target: pb.Compare_VERSION, Result: pb.Compare_CompareResult(rng.IntN(4)), TargetUnion: &pb.Compare_Version{Version: int64(rng.IntN(3))}})
+				r.Compare = append(r.Compare, &pb.Compare{
+					Key: pick("", "a", "b", "c", "d"), Target: pb.Compare_VERSION,
+					Result: pb.Compare_CompareResult(rng.IntN(4)), TargetUnion: &pb.Compare_Version{Version: int64(rng.IntN(3))},
+				})
 			}
 			if rng.IntN(9) == 0 {
 				r.Success = nil
 			} else if rng.IntN(3) == 0 {
-				r.Success[0] = &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
+				r.Success[0] = &pb.RequestOp{
+					Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}},
+				}
 			}
 			for range rng.IntN(3) {
-				r.Failure = append(r.Failure, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, Limit: int64(rng.IntN(9) / 8)}}})
+				r.Failure = append(r.Failure, &pb.RequestOp{
+					Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, Limit: int64(rng.IntN(9) / 8)}},
+				})
 			}
 			requests = append(requests, r)
 		case 2:
@@ -73,14 +83,16 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 	run := func(barred bool, level slog.Level, change func(*grpcserver.Options)) (o outcome) {
 		registry := prometheus.NewRegistry()
 		var log bytes.Buffer
-		logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if slices.Contains([]string{slog.TimeKey, "start time", "time spent", "remote"}, a.Key) {
-				return slog.Attr{}
-			}
-			return a
-		}}))
+		logger := slog.New(slog.NewTextHandler(&log,
+			&slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+				if slices.Contains([]string{slog.TimeKey, "start time", "time spent", "remote"}, a.Key) {
+					return slog.Attr{}
+				}
+				return a
+			}}))
 		// Use a high slow-request threshold, because a slow RPC would be logged at a different level.
-		s := serveWith(t, Options{MetricsRegistry: registry, MaxTxnOps: 2, Logger: logger, SlowRequestThreshold: time.Hour}, watch.Options{}, change)
+		s := serveWith(t, Options{MetricsRegistry: registry, MaxTxnOps: 2, Logger: logger, SlowRequestThreshold: time.Hour},
+			watch.Options{}, change)
 		s.mu.Lock()
 		s.needsBarrier = barred
 		s.mu.Unlock()

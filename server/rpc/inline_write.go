@@ -26,7 +26,8 @@ type pendingAsyncWrite struct {
 func (c *unaryCall) proposeWriteAsync() {
 	w := &pendingAsyncWrite{callInfo: c.unaryCallInfo, deferredCall: c.deferredCall, commandKind: c.commandKind}
 	w.proposalWaiter.StartedAt, w.proposalWaiter.Deadline = c.startTime, c.deferredCall.Deadline()
-	err := c.server.backend.ProposeAsync(&w.proposalWaiter, state.Command{Kind: c.commandKind, Caller: c.callerIdentity, Body: c.encodedRequest}, w)
+	err := c.server.backend.ProposeAsync(&w.proposalWaiter,
+		state.Command{Kind: c.commandKind, Caller: c.callerIdentity, Body: c.encodedRequest}, w)
 	unaryCallPool.Put(c)
 	if err != nil {
 		w.Receive(raftgroup.ProposalReply{Err: err})

@@ -17,9 +17,11 @@ const topKeyspacesPerRanking = 10
 var (
 	descKeyspaceSize = newMetricDesc("metastore_keyspace_size_bytes", "Size of a keyspace in bytes. Per-keyspace series cover only "+
 		"the ten largest, the ten fullest and the ten most throttled keyspaces.", "keyspace")
-	descKeyspaceQuota            = newMetricDesc("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes. Absent if the quota is disabled.", "keyspace")
-	descKeyspaceRejectedRequests = newMetricDesc("metastore_keyspace_refused_requests_total", "Total number of requests and watchers that this "+
-		"member rejected because of the keyspace's limits.", "keyspace")
+	descKeyspaceQuota = newMetricDesc("metastore_keyspace_quota_bytes",
+		"Storage quota of a keyspace in bytes. Absent if the quota is disabled.", "keyspace")
+	descKeyspaceRejectedRequests = newMetricDesc("metastore_keyspace_refused_requests_total",
+		"Total number of requests and watchers that this "+
+			"member rejected because of the keyspace's limits.", "keyspace")
 )
 
 // keyspaceUsage is a keyspace's usage relative to its limits.
@@ -47,7 +49,10 @@ func (m *storeMetricsCollector) collectKeyspaceMetrics(gauge emitGaugeFunc, ch c
 			continue
 		}
 		info := m.server.opts.Keyspaces.CatalogEntry(k)
-		uses = append(uses, keyspaceUsage{info.Name, k.Size().QuotaUsageBytes(), access.EffectiveQuotaBytes(info.Settings, m.server.opts.QuotaBytes), m.server.keyspaceRouter.rejectedRequestCount(k)})
+		uses = append(uses, keyspaceUsage{
+			info.Name, k.Size().QuotaUsageBytes(), access.EffectiveQuotaBytes(info.Settings, m.server.opts.QuotaBytes),
+			m.server.keyspaceRouter.rejectedRequestCount(k),
+		})
 	}
 	for _, u := range selectTopKeyspaces(uses) {
 		gauge(descKeyspaceSize, float64(u.sizeBytes), u.name)

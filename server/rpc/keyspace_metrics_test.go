@@ -11,7 +11,8 @@ func TestTopKeyspaces(t *testing.T) {
 	for i := range 3000 {
 		all = append(all, keyspaceUsage{name: fmt.Sprint("quiet-", i), sizeBytes: 10, quotaBytes: 1000})
 	}
-	all = append(all, keyspaceUsage{name: "large", sizeBytes: 1 << 40, quotaBytes: -1}, keyspaceUsage{name: "full", sizeBytes: 99, quotaBytes: 100},
+	all = append(all, keyspaceUsage{name: "large", sizeBytes: 1 << 40, quotaBytes: -1},
+		keyspaceUsage{name: "full", sizeBytes: 99, quotaBytes: 100},
 		keyspaceUsage{name: "refused", sizeBytes: 1, quotaBytes: 1000, rejectedRequestCount: 1})
 	named, found := selectTopKeyspaces(all), map[string]bool{}
 	for _, u := range named {

@@ -70,7 +70,8 @@ func testConcurrentSettingsChanges(t *testing.T, level state.FeatureLevel, left 
 	if err := b.raiseLevel(t.Context(), level); err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := b.Propose(t.Context(), state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{MaxWatchers: 9}, false)); err != nil || r.Err != nil {
+	if r, _, err := b.Propose(t.Context(),
+		state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{MaxWatchers: 9}, false)); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	set := func(on Backend, settings *metastorepb.KeyspaceSettings) {
@@ -79,12 +80,15 @@ func testConcurrentSettingsChanges(t *testing.T, level state.FeatureLevel, left 
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := admin.NewKeyspacesServer(s.adminOptions()).Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: settings}); err != nil {
+		if _, err := admin.NewKeyspacesServer(s.adminOptions()).
+			Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: settings}); err != nil {
 			t.Error(err)
 		}
 	}
 	quota, rate := int64(1000), int64(50)
-	set(&racingMember{member: b, left: left, before: func() { set(b, &metastorepb.KeyspaceSettings{QuotaBytes: &quota}) }}, &metastorepb.KeyspaceSettings{RequestsPerSecond: &rate})
+	set(&racingMember{member: b, left: left, before: func() {
+		set(b, &metastorepb.KeyspaceSettings{QuotaBytes: &quota})
+	}}, &metastorepb.KeyspaceSettings{RequestsPerSecond: &rate})
 	want := state.KeyspaceSettings{QuotaBytes: quota, RequestsPerSecond: rate, MaxWatchers: 9}
 	if got := b.m.KeyspaceByName("a").Info().Settings; !got.Equal(want) {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -201,7 +205,8 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	if _, err := b.FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := b.Propose(t.Context(), state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{}, false)); err != nil || r.Err != nil {
+	if r, _, err := b.Propose(t.Context(), state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{}, false)); err != nil ||
+		r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	group := &ownGroup{member: b, name: "a"}
@@ -238,7 +243,8 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 		group.missing = []state.Command{{Keyspace: group.Keyspace().ID(), Kind: c.kind, Body: body, Caller: root}}
 		now := get().UsersRevision
 		if was := users[now]; was != "" || written[s.keyspaceAndAuthStateHash()] {
-			t.Errorf("%s: users_revision is %d as after %q; the text in the header is an old one: %t", c.name, now, was, written[s.keyspaceAndAuthStateHash()])
+			t.Errorf("%s: users_revision is %d as after %q; the text in the header is an old one: %t", c.name, now,
+				was, written[s.keyspaceAndAuthStateHash()])
 		}
 		users[now], written[s.keyspaceAndAuthStateHash()] = c.name, true
 	}
@@ -264,7 +270,8 @@ func TestClientCALimit(t *testing.T) {
 	if _, err := b.FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := b.Propose(t.Context(), state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{ClientCA: large}, false)); err != nil || r.Err != nil {
+	if r, _, err := b.Propose(t.Context(),
+		state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{ClientCA: large}, false)); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	base, err := New(b, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})
@@ -276,11 +283,15 @@ func TestClientCALimit(t *testing.T) {
 		bundle []byte
 		want   codes.Code
 	}{{nil, codes.OK}, {slices.Concat(large, one), codes.OK}, {fits, codes.OK}, {large, codes.InvalidArgument}} {
-		if _, err := s.Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: c.bundle}}); status.Code(err) != c.want {
+		if _, err := s.Set(t.Context(), &metastorepb.KeyspaceSetRequest{
+			Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: c.bundle},
+		}); status.Code(err) != c.want {
 			t.Errorf("change %d: got %v, want %v", i, err, c.want)
 		}
 	}
-	if _, err := s.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: "b", Settings: &metastorepb.KeyspaceSettings{ClientCa: large}}); status.Code(err) != codes.InvalidArgument {
+	if _, err := s.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{
+		Name: "b", Settings: &metastorepb.KeyspaceSettings{ClientCa: large},
+	}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("create: got %v", err)
 	}
 	for omit, want := range map[bool][]byte{false: fits, true: nil} {

@@ -63,7 +63,9 @@ func isGatewayCall(ctx context.Context) bool {
 	return ok && httpapi.IsGatewayPeer(p)
 }
 
-func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func(*unaryCall, *state.Keyspace, *pb.RangeRequest) (*pb.RangeResponse, error)) (resp *pb.RangeResponse, err error) {
+func (s *kvServer) serveRange(
+	ctx context.Context, r *pb.RangeRequest, read func(*unaryCall, *state.Keyspace, *pb.RangeRequest) (*pb.RangeResponse, error),
+) (resp *pb.RangeResponse, err error) {
 	c := unaryCallFromContext(ctx)
 	start := requestStartTime(c, r)
 	if err := requests.CheckRange(r); err != nil {

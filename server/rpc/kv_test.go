@@ -162,49 +162,137 @@ func TestBadRequests(t *testing.T) {
 		{"range without key", rng(&pb.RangeRequest{}), codes.InvalidArgument, "etcdserver: key is not provided"},
 		{"range order", rng(&pb.RangeRequest{Key: key, SortOrder: 9}), codes.InvalidArgument, "etcdserver: invalid sort option"},
 		{"range target", rng(&pb.RangeRequest{Key: key, SortTarget: 9}), codes.InvalidArgument, "etcdserver: invalid sort option"},
-		{"range in the future", rng(&pb.RangeRequest{Key: key, Revision: 99}), codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision"},
+		{
+			"range in the future", rng(&pb.RangeRequest{Key: key, Revision: 99}), codes.OutOfRange,
+			"etcdserver: mvcc: required revision is a future revision",
+		},
 		{"put without key", put(&pb.PutRequest{}), codes.InvalidArgument, "etcdserver: key is not provided"},
-		{"put value ignored", put(&pb.PutRequest{Key: key, Value: key, IgnoreValue: true}), codes.InvalidArgument, "etcdserver: value is provided"},
-		{"put lease ignored", put(&pb.PutRequest{Key: key, Lease: 7, IgnoreLease: true}), codes.InvalidArgument, "etcdserver: lease is provided"},
-		{"put ignores what is not there", put(&pb.PutRequest{Key: []byte("no"), IgnoreValue: true}), codes.InvalidArgument, "etcdserver: key not found"},
+		{
+			"put value ignored", put(&pb.PutRequest{Key: key, Value: key, IgnoreValue: true}), codes.InvalidArgument,
+			"etcdserver: value is provided",
+		},
+		{
+			"put lease ignored", put(&pb.PutRequest{Key: key, Lease: 7, IgnoreLease: true}), codes.InvalidArgument,
+			"etcdserver: lease is provided",
+		},
+		{
+			"put ignores what is not there", put(&pb.PutRequest{Key: []byte("no"), IgnoreValue: true}),
+			codes.InvalidArgument, "etcdserver: key not found",
+		},
 		{"put with unknown lease", put(&pb.PutRequest{Key: key, Lease: 7}), codes.NotFound, "etcdserver: requested lease not found"},
-		{"put too large", put(&pb.PutRequest{Key: key, Value: make([]byte, 1<<16)}), codes.InvalidArgument, "etcdserver: request is too large"},
-		{"message too large", put(&pb.PutRequest{Key: key, Value: make([]byte, 1<<16+600<<10)}), codes.ResourceExhausted, "grpc: received message larger than max"},
-		{"delete without key", failure(kv.DeleteRange(ctx, &pb.DeleteRangeRequest{})), codes.InvalidArgument, "etcdserver: key is not provided"},
-		{"compact the future", failure(kv.Compact(ctx, &pb.CompactionRequest{Revision: 99})), codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision"},
+		{
+			"put too large", put(&pb.PutRequest{Key: key, Value: make([]byte, 1<<16)}), codes.InvalidArgument,
+			"etcdserver: request is too large",
+		},
+		{
+			"message too large", put(&pb.PutRequest{Key: key, Value: make([]byte, 1<<16+600<<10)}),
+			codes.ResourceExhausted, "grpc: received message larger than max",
+		},
+		{
+			"delete without key", failure(kv.DeleteRange(ctx, &pb.DeleteRangeRequest{})), codes.InvalidArgument,
+			"etcdserver: key is not provided",
+		},
+		{
+			"compact the future", failure(kv.Compact(ctx, &pb.CompactionRequest{Revision: 99})), codes.OutOfRange,
+			"etcdserver: mvcc: required revision is a future revision",
+		},
 
-		{"txn with 5 operations", txn(putOp("1"), putOp("2"), putOp("3"), putOp("4"), putOp("5")), codes.InvalidArgument, "etcdserver: too many operations in txn request"},
-		{"txn with 5 nested", txn(putOp("1"), putOp("2"), txnOp(ops(putOp("3"), putOp("4")), nil)), codes.InvalidArgument, "etcdserver: too many operations in txn request"},
+		{
+			"txn with 5 operations", txn(putOp("1"), putOp("2"), putOp("3"), putOp("4"), putOp("5")),
+			codes.InvalidArgument, "etcdserver: too many operations in txn request",
+		},
+		{
+			"txn with 5 nested", txn(putOp("1"), putOp("2"), txnOp(ops(putOp("3"), putOp("4")), nil)),
+			codes.InvalidArgument, "etcdserver: too many operations in txn request",
+		},
 		{"txn with empty op", txn(&pb.RequestOp{}), codes.InvalidArgument, "etcdserver: key not found"},
-		{"txn compare without key", failure(kv.Txn(ctx, &pb.TxnRequest{Compare: []*pb.Compare{{}}})), codes.InvalidArgument, "etcdserver: key is not provided"},
-		{"txn failure branch", failure(kv.Txn(ctx, &pb.TxnRequest{Failure: ops(putOp(""))})), codes.InvalidArgument, "etcdserver: key is not provided"},
+		{
+			"txn compare without key", failure(kv.Txn(ctx, &pb.TxnRequest{Compare: []*pb.Compare{{}}})),
+			codes.InvalidArgument, "etcdserver: key is not provided",
+		},
+		{
+			"txn failure branch", failure(kv.Txn(ctx, &pb.TxnRequest{Failure: ops(putOp(""))})), codes.InvalidArgument,
+			"etcdserver: key is not provided",
+		},
 		{"txn twice", txn(putOp("a"), putOp("a")), codes.InvalidArgument, "etcdserver: duplicate key given in txn request"},
 
 		{"stream without key", stream(&pb.RangeRequest{}), codes.InvalidArgument, "etcdserver: key is not provided"},
-		{"stream sorted", stream(&pb.RangeRequest{Key: key, SortOrder: pb.RangeRequest_DESCEND}), codes.Unimplemented, "RangeStream does not support custom sort orders"},
-		{"stream filtered", stream(&pb.RangeRequest{Key: key, MinModRevision: 1}), codes.Unimplemented, "RangeStream does not support revision filters"},
-		{"stream in the future", stream(&pb.RangeRequest{Key: key, Revision: 99}), codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision"},
+		{
+			"stream sorted", stream(&pb.RangeRequest{Key: key, SortOrder: pb.RangeRequest_DESCEND}),
+			codes.Unimplemented, "RangeStream does not support custom sort orders",
+		},
+		{
+			"stream filtered", stream(&pb.RangeRequest{Key: key, MinModRevision: 1}), codes.Unimplemented,
+			"RangeStream does not support revision filters",
+		},
+		{
+			"stream in the future", stream(&pb.RangeRequest{Key: key, Revision: 99}), codes.OutOfRange,
+			"etcdserver: mvcc: required revision is a future revision",
+		},
 
-		{"lease TTL", failure(le.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 9_000_000_001})), codes.OutOfRange, "etcdserver: too large lease TTL"},
-		{"lease revoke", failure(le.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 7})), codes.NotFound, "etcdserver: requested lease not found"},
+		{
+			"lease TTL", failure(le.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 9_000_000_001})), codes.OutOfRange,
+			"etcdserver: too large lease TTL",
+		},
+		{
+			"lease revoke", failure(le.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 7})), codes.NotFound,
+			"etcdserver: requested lease not found",
+		},
 
-		{"member add without URL", failure(cl.MemberAdd(ctx, &pb.MemberAddRequest{})), codes.InvalidArgument, "etcdserver: given member URLs are invalid"},
-		{"member add bad URL", failure(cl.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"nowhere"}})), codes.InvalidArgument, "etcdserver: given member URLs are invalid"},
-		{"member add twice", failure(cl.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:2380"}})), codes.FailedPrecondition, "etcdserver: Peer URLs already exists"},
-		{"member remove unknown", failure(cl.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 7})), codes.NotFound, "etcdserver: member not found"},
-		{"member remove last", failure(cl.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: testMember})), codes.FailedPrecondition, "etcdserver: re-configuration failed due to not enough started members"},
-		{"member promote voter", failure(cl.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: testMember})), codes.FailedPrecondition, "etcdserver: can only promote a learner member"},
-		{"member update unknown", failure(cl.MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: 7, PeerURLs: []string{"http://h:1"}})), codes.NotFound, "etcdserver: member not found"},
+		{
+			"member add without URL", failure(cl.MemberAdd(ctx, &pb.MemberAddRequest{})), codes.InvalidArgument,
+			"etcdserver: given member URLs are invalid",
+		},
+		{
+			"member add bad URL", failure(cl.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"nowhere"}})),
+			codes.InvalidArgument, "etcdserver: given member URLs are invalid",
+		},
+		{
+			"member add twice", failure(cl.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1:2380"}})),
+			codes.FailedPrecondition, "etcdserver: Peer URLs already exists",
+		},
+		{
+			"member remove unknown", failure(cl.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 7})), codes.NotFound,
+			"etcdserver: member not found",
+		},
+		{
+			"member remove last", failure(cl.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: testMember})),
+			codes.FailedPrecondition, "etcdserver: re-configuration failed due to not enough started members",
+		},
+		{
+			"member promote voter", failure(cl.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: testMember})),
+			codes.FailedPrecondition, "etcdserver: can only promote a learner member",
+		},
+		{
+			"member update unknown", failure(cl.MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: 7, PeerURLs: []string{"http://h:1"}})),
+			codes.NotFound, "etcdserver: member not found",
+		},
 
-		{"move to nobody", failure(mt.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: 7})), codes.FailedPrecondition, "etcdserver: bad leader transferee"},
-		{"hash of the future", failure(mt.HashKV(ctx, &pb.HashKVRequest{Revision: 99})), codes.OutOfRange, "etcdserver: mvcc: required revision is a future revision"},
-		{"downgrade to nonsense", failure(mt.Downgrade(ctx, &pb.DowngradeRequest{})), codes.InvalidArgument, "etcdserver: wrong downgrade target version format"},
-		{"downgrade of nothing", failure(mt.Downgrade(ctx, &pb.DowngradeRequest{Version: "3.6"})), codes.FailedPrecondition, "etcdserver: cluster version not found during downgrade"},
+		{
+			"move to nobody", failure(mt.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: 7})),
+			codes.FailedPrecondition, "etcdserver: bad leader transferee",
+		},
+		{
+			"hash of the future", failure(mt.HashKV(ctx, &pb.HashKVRequest{Revision: 99})), codes.OutOfRange,
+			"etcdserver: mvcc: required revision is a future revision",
+		},
+		{
+			"downgrade to nonsense", failure(mt.Downgrade(ctx, &pb.DowngradeRequest{})), codes.InvalidArgument,
+			"etcdserver: wrong downgrade target version format",
+		},
+		{
+			"downgrade of nothing", failure(mt.Downgrade(ctx, &pb.DowngradeRequest{Version: "3.6"})),
+			codes.FailedPrecondition, "etcdserver: cluster version not found during downgrade",
+		},
 		{"downgrade somehow", failure(mt.Downgrade(ctx, &pb.DowngradeRequest{Action: 7})), codes.Unknown, "etcdserver: unknown method"},
-		{"auth", failure(pb.NewAuthClient(s.conn).AuthEnable(ctx, &pb.AuthEnableRequest{})), codes.FailedPrecondition, "etcdserver: root user does not exist"},
+		{
+			"auth", failure(pb.NewAuthClient(s.conn).AuthEnable(ctx, &pb.AuthEnableRequest{})),
+			codes.FailedPrecondition, "etcdserver: root user does not exist",
+		},
 	} {
 		st := status.Convert(tc.err)
-		if st.Code() != tc.code || !strings.HasPrefix(st.Message(), tc.text) || (strings.HasPrefix(tc.text, "etcdserver") && st.Message() != tc.text) {
+		if st.Code() != tc.code || !strings.HasPrefix(st.Message(), tc.text) ||
+			(strings.HasPrefix(tc.text, "etcdserver") && st.Message() != tc.text) {
 			t.Errorf("%s: %v %q, want %v %q", tc.name, st.Code(), st.Message(), tc.code, tc.text)
 		}
 	}
@@ -378,7 +466,10 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 		must[*clientv3.PutResponse](t)(s.client.Put(ctx, fmt.Sprintf("k%02d", i), "old"))
 	}
 	var refusal error // the error that recheckPermission returns
-	c := rangeStreamer{server: s.s, ctx: ctx, recheckPermission: func() error { return refusal }, nextKey: []byte("k"), rangeEnd: []byte("l"), remainingKeyCount: 1 << 40, chunkRequestOptions: &pb.RangeRequest{}}
+	c := rangeStreamer{
+		server: s.s, ctx: ctx, recheckPermission: func() error { return refusal }, nextKey: []byte("k"),
+		rangeEnd: []byte("l"), remainingKeyCount: 1 << 40, chunkRequestOptions: &pb.RangeRequest{},
+	}
 	c.chunkKeyLimit, c.pacer = firstRangeChunkMaxKeys, pace.New()
 	var last *pb.RangeResponse
 	total := 0

@@ -82,7 +82,9 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 	}
 }
 
-func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
+func (s *leaseServer) serveKeepAliveStream(
+	ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse],
+) error {
 	// The request and response are reused for every message, because nothing retains them.
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	if s.tenantAPI == nil { // a tenant's keep-alives must go through RecvMsg, which applies the keyspace's rate limit

@@ -31,7 +31,8 @@ func (s *Server) newInProcessClient(ctx context.Context) *clientv3.Client {
 // does not keep the lease alive; the client must do that. If ctx comes from withIdentityCache, a lock or
 // election can wait longer than the lifetime of the caller's token.
 func (s *Server) newSession(ctx context.Context, lease int64) (*concurrency.Session, error) {
-	session, err := concurrency.NewSession(s.newInProcessClient(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
+	session, err := concurrency.NewSession(s.newInProcessClient(ctx), concurrency.WithLease(clientv3.LeaseID(lease)),
+		concurrency.WithContext(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +136,10 @@ func (l localWatcher) runWatch(ctx context.Context, r watch.CreateRequest, c cha
 		if len(r.EventBatches) == 0 && r.CompactRevision == 0 {
 			return r.Err
 		}
-		resp := clientv3.WatchResponse{Header: l.server.newResponseHeaderAt(r.Revision), Events: r.Events(), CompactRevision: r.CompactRevision, Canceled: r.CompactRevision != 0}
+		resp := clientv3.WatchResponse{
+			Header: l.server.newResponseHeaderAt(r.Revision), Events: r.Events(), CompactRevision: r.CompactRevision,
+			Canceled: r.CompactRevision != 0,
+		}
 		select {
 		case c <- resp:
 			return nil

@@ -235,7 +235,10 @@ func TestSameCoordinationAsEtcd(t *testing.T) {
 			t.Errorf("etcd:\n%s\nMetaStore:\n%s", line, texts[1][i])
 		}
 	}
-	for _, want := range []string{"requested lease not found", "election: not leader", "election: no leader", "mutex: session is expired", `"leader" field must be provided`} {
+	for _, want := range []string{
+		"requested lease not found", "election: not leader", "election: no leader", "mutex: session is expired",
+		`"leader" field must be provided`,
+	} {
 		if !strings.Contains(strings.Join(texts[1], "\n"), want) {
 			t.Errorf("the run never met %q", want)
 		}
@@ -256,7 +259,8 @@ func TestLockRequiresPermission(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := lock.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("mine")}); err == nil || !strings.Contains(err.Error(), "user name is empty") {
+	if _, err := lock.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("mine")}); err == nil ||
+		!strings.Contains(err.Error(), "user name is empty") {
 		t.Errorf("lock of nobody: %v", err)
 	}
 	resp, err := pb.NewAuthClient(s.conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: "u", Password: "u"})
@@ -264,7 +268,8 @@ func TestLockRequiresPermission(t *testing.T) {
 		t.Fatal(err)
 	}
 	as := metadata.AppendToOutgoingContext(ctx, "token", resp.Token)
-	if _, err := lock.Lock(as, &v3lockpb.LockRequest{Name: []byte("theirs")}); err == nil || !strings.Contains(err.Error(), "permission denied") {
+	if _, err := lock.Lock(as, &v3lockpb.LockRequest{Name: []byte("theirs")}); err == nil ||
+		!strings.Contains(err.Error(), "permission denied") {
 		t.Errorf("lock of another's: %v", err)
 	}
 	held, err := lock.Lock(as, &v3lockpb.LockRequest{Name: []byte("mine")})

@@ -58,7 +58,8 @@ func (s *Server) setStatusHeaders(ctx context.Context) {
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerClusterID, number(st.ClusterID), headerMemberID, number(st.ID),
 		headerMetaStoreVersion, Version, headerCommitIndex, number(st.CommitIndex),
 		headerFeatureLevel, number(uint64(s.backend.Keyspace().FeatureLevel())),
-		headerLastLogIndex, number(index), headerLastLogTerm, number(term), headerGroupLogPositions, s.formatGroupLogPositions(), headerMemberSettings, s.opts.MemberSettingsSummary, headerKeyspaceAndAuthHash, s.keyspaceAndAuthStateHash()))
+		headerLastLogIndex, number(index), headerLastLogTerm, number(term), headerGroupLogPositions, s.formatGroupLogPositions(),
+		headerMemberSettings, s.opts.MemberSettingsSummary, headerKeyspaceAndAuthHash, s.keyspaceAndAuthStateHash()))
 }
 
 // formatGroupLogPositions formats the last log entry of each Raft group as group:term/index, omitting the
@@ -154,7 +155,9 @@ const (
 
 // runThrottledHash calls hash as background work, once no other hash of this keyspace is running and
 // the member is below maxConcurrentHashes. hash must call pause between its steps.
-func (s *maintenanceServer) runThrottledHash(ctx context.Context, duration prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
+func (s *maintenanceServer) runThrottledHash(
+	ctx context.Context, duration prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error,
+) error {
 	err := withSemaphoreSlot(ctx, s.hashLock, func() error {
 		return withSemaphoreSlot(ctx, s.hashSemaphore, func() error {
 			defer func(begin time.Time) { duration.Observe(time.Since(begin).Seconds()) }(time.Now())

@@ -48,7 +48,9 @@ func (s *script) maintenance() {
 	}
 	status("status")
 	const validate, enable, cancel = pb.DowngradeRequest_VALIDATE, pb.DowngradeRequest_ENABLE, pb.DowngradeRequest_CANCEL
-	for _, version := range []string{"", "three", "3", "3.6", "3.6.0", "3.6.9", "3.5", "3.7.0", "3.8", "4.6", "-3.6", "3.6.0-rc.1", "v3.6", "3.6.0.0"} {
+	for _, version := range []string{
+		"", "three", "3", "3.6", "3.6.0", "3.6.9", "3.5", "3.7.0", "3.8", "4.6", "-3.6", "3.6.0-rc.1", "v3.6", "3.6.0.0",
+	} {
 		downgrade("validate "+version, validate, version)
 	}
 	downgrade("enable 3.5", enable, "3.5")

@@ -184,7 +184,9 @@ func TestResponseTooLarge(t *testing.T) {
 	half := func(from, to string) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(to)}}}
 	}
-	if _, err := kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{half("k", "k040"), half("k040", "l")}}); status.Code(err) != codes.ResourceExhausted {
+	if _, err := kv.Txn(ctx, &pb.TxnRequest{
+		Success: []*pb.RequestOp{half("k", "k040"), half("k040", "l")},
+	}); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a transaction: %v", err)
 	}
 	stream := must[pb.KV_RangeStreamClient](t)(kv.RangeStream(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
@@ -234,7 +236,8 @@ func TestOversizedRange(t *testing.T) {
 	}
 
 	tooLarge := func(name string, r *pb.RangeRequest, opts ...grpc.CallOption) {
-		if _, err := kv.Range(ctx, r, append(opts, anySize)...); !strings.Contains(fmt.Sprint(err), "trying to send message larger than max (") {
+		if _, err := kv.Range(ctx, r, append(opts, anySize)...); !strings.Contains(fmt.Sprint(err),
+			"trying to send message larger than max (") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

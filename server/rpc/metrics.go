@@ -26,32 +26,41 @@ func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descHasLeader           = newMetricDesc("etcd_server_has_leader", "1 if this member knows of a leader, 0 otherwise.")
-	descIsLeader            = newMetricDesc("etcd_server_is_leader", "Whether or not this member is a leader. 1 if is, 0 otherwise.")
-	descIsLearner           = newMetricDesc("etcd_server_is_learner", "Whether or not this member is a learner. 1 if is, 0 otherwise.")
-	descLeaderChanges       = newMetricDesc("etcd_server_leader_changes_seen_total", "The number of leader changes seen.")
-	descProposalsCommitted  = newMetricDesc("etcd_server_proposals_committed_total", "The total number of consensus proposals committed.")
-	descProposalsApplied    = newMetricDesc("etcd_server_proposals_applied_total", "The total number of consensus proposals applied.")
-	descProposalsPending    = newMetricDesc("etcd_server_proposals_pending", "The current number of pending proposals to commit.")
-	descProposalsFailed     = newMetricDesc("etcd_server_proposals_failed_total", "The total number of failed proposals seen.")
-	descQuotaBackendBytes   = newMetricDesc("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
-	descHealthSuccess       = newMetricDesc("etcd_server_health_success", "The total number of successful health checks.")
-	descHealthFailures      = newMetricDesc("etcd_server_health_failures", "The total number of failed health checks.")
-	descServerVersion       = newMetricDesc("etcd_server_version", "Version of etcd whose API this member implements. The value is always 1.", "server_version")
-	descGoVersion           = newMetricDesc("etcd_server_go_version", "Which Go version server is running with. 1 for 'server_go_version' label with current version.", "server_go_version")
-	descServerID            = newMetricDesc("etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.", "server_id")
-	descClusterVersion      = newMetricDesc("etcd_cluster_version", "Major and minor etcd version of the cluster. The value is always 1.", "cluster_version")
-	descKnownPeers          = newMetricDesc("etcd_network_known_peers", "1 for each member of the cluster that this member knows, including itself.", "Local", "Remote")
-	descClientReceivedBytes = newMetricDesc("etcd_network_client_grpc_received_bytes_total", "The total number of bytes received from grpc clients.")
-	descClientSentBytes     = newMetricDesc("etcd_network_client_grpc_sent_bytes_total", "The total number of bytes sent to grpc clients.")
-	descBuildInfo           = newMetricDesc("metastore_build_info", "Version of MetaStore that is running. The value is always 1.", "version")
+	descHasLeader          = newMetricDesc("etcd_server_has_leader", "1 if this member knows of a leader, 0 otherwise.")
+	descIsLeader           = newMetricDesc("etcd_server_is_leader", "Whether or not this member is a leader. 1 if is, 0 otherwise.")
+	descIsLearner          = newMetricDesc("etcd_server_is_learner", "Whether or not this member is a learner. 1 if is, 0 otherwise.")
+	descLeaderChanges      = newMetricDesc("etcd_server_leader_changes_seen_total", "The number of leader changes seen.")
+	descProposalsCommitted = newMetricDesc("etcd_server_proposals_committed_total", "The total number of consensus proposals committed.")
+	descProposalsApplied   = newMetricDesc("etcd_server_proposals_applied_total", "The total number of consensus proposals applied.")
+	descProposalsPending   = newMetricDesc("etcd_server_proposals_pending", "The current number of pending proposals to commit.")
+	descProposalsFailed    = newMetricDesc("etcd_server_proposals_failed_total", "The total number of failed proposals seen.")
+	descQuotaBackendBytes  = newMetricDesc("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.")
+	descHealthSuccess      = newMetricDesc("etcd_server_health_success", "The total number of successful health checks.")
+	descHealthFailures     = newMetricDesc("etcd_server_health_failures", "The total number of failed health checks.")
+	descServerVersion      = newMetricDesc("etcd_server_version",
+		"Version of etcd whose API this member implements. The value is always 1.", "server_version")
+	descGoVersion = newMetricDesc("etcd_server_go_version",
+		"Which Go version server is running with. 1 for 'server_go_version' label with current version.", "server_go_version")
+	descServerID = newMetricDesc("etcd_server_id",
+		"Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.", "server_id")
+	descClusterVersion = newMetricDesc("etcd_cluster_version",
+		"Major and minor etcd version of the cluster. The value is always 1.", "cluster_version")
+	descKnownPeers = newMetricDesc("etcd_network_known_peers",
+		"1 for each member of the cluster that this member knows, including itself.", "Local", "Remote")
+	descClientReceivedBytes = newMetricDesc("etcd_network_client_grpc_received_bytes_total",
+		"The total number of bytes received from grpc clients.")
+	descClientSentBytes = newMetricDesc("etcd_network_client_grpc_sent_bytes_total", "The total number of bytes sent to grpc clients.")
+	descBuildInfo       = newMetricDesc("metastore_build_info",
+		"Version of MetaStore that is running. The value is always 1.", "version")
 
-	descDBSizeBytes  = newMetricDesc("etcd_mvcc_db_total_size_in_bytes", "Total size of the underlying database physically allocated in bytes.")
-	descDBInUseBytes = newMetricDesc("etcd_mvcc_db_total_size_in_use_in_bytes", "Total size of the underlying database logically in use in bytes.")
-	descPutTotal     = newMetricDesc("etcd_mvcc_put_total", "Total number of puts seen by this member.")
-	descDeleteTotal  = newMetricDesc("etcd_mvcc_delete_total", "Total number of deletes seen by this member.")
-	descRangeTotal   = newMetricDesc("etcd_mvcc_range_total", "Total number of ranges seen by this member.")
-	descTxnTotal     = newMetricDesc("etcd_mvcc_txn_total", "Total number of txns seen by this member.")
+	descDBSizeBytes = newMetricDesc("etcd_mvcc_db_total_size_in_bytes",
+		"Total size of the underlying database physically allocated in bytes.")
+	descDBInUseBytes = newMetricDesc("etcd_mvcc_db_total_size_in_use_in_bytes",
+		"Total size of the underlying database logically in use in bytes.")
+	descPutTotal    = newMetricDesc("etcd_mvcc_put_total", "Total number of puts seen by this member.")
+	descDeleteTotal = newMetricDesc("etcd_mvcc_delete_total", "Total number of deletes seen by this member.")
+	descRangeTotal  = newMetricDesc("etcd_mvcc_range_total", "Total number of ranges seen by this member.")
+	descTxnTotal    = newMetricDesc("etcd_mvcc_txn_total", "Total number of txns seen by this member.")
 
 	descCurrentRev       = newMetricDesc("etcd_debugging_mvcc_current_revision", "The current revision of store.")
 	descCompactRev       = newMetricDesc("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.")
@@ -61,11 +70,13 @@ var (
 	descSlowWatchers     = newMetricDesc("etcd_debugging_mvcc_slow_watcher_total", "Total number of unsynced slow watchers.")
 	descWatchEventsTotal = newMetricDesc("etcd_debugging_mvcc_events_total", "Total number of events sent by this member.")
 	descPendingEvents    = newMetricDesc("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent.")
-	descPutBytes         = newMetricDesc("etcd_debugging_mvcc_total_put_size_in_bytes", "The total size of put kv pairs seen by this member.")
-	descAuthRev          = newMetricDesc("etcd_debugging_auth_revision", "The current revision of auth store.")
-	descAlarmActive      = newMetricDesc("etcd_debugging_server_alarms", "Active alarms, by member and alarm type.", "server_id", "alarm_type")
-	descKeyspaceCount    = newMetricDesc("metastore_keyspaces", "Number of keyspaces, excluding the default keyspace.")
-	descLeaseCount       = newMetricDesc("metastore_leases", "Number of active leases.")
+	descPutBytes         = newMetricDesc("etcd_debugging_mvcc_total_put_size_in_bytes",
+		"The total size of put kv pairs seen by this member.")
+	descAuthRev     = newMetricDesc("etcd_debugging_auth_revision", "The current revision of auth store.")
+	descAlarmActive = newMetricDesc("etcd_debugging_server_alarms", "Active alarms, by member and alarm type.",
+		"server_id", "alarm_type")
+	descKeyspaceCount = newMetricDesc("metastore_keyspaces", "Number of keyspaces, excluding the default keyspace.")
+	descLeaseCount    = newMetricDesc("metastore_leases", "Number of active leases.")
 )
 
 // Describe implements prometheus.Collector. It sends no descriptors, because deriving them from Collect would

@@ -129,7 +129,9 @@ func costly(t *testing.T, cost int) string {
 func TestCostlyHashesAreRefused(t *testing.T) {
 	a := serveAuthed(t, auth.TokenScheme{})
 	root := a.as(t, "root", "top-secret")
-	for cost, want := range map[int]codes.Code{bcrypt.MinCost: codes.OK, 14: codes.OK, 15: codes.InvalidArgument, bcrypt.MaxCost: codes.InvalidArgument} {
+	for cost, want := range map[int]codes.Code{
+		bcrypt.MinCost: codes.OK, 14: codes.OK, 15: codes.InvalidArgument, bcrypt.MaxCost: codes.InvalidArgument,
+	} {
 		_, err := a.auth.UserChangePassword(root, &pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: costly(t, cost)})
 		if status.Code(err) != want {
 			t.Errorf("cost %d: %v", cost, err)

@@ -68,7 +68,9 @@ func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind sta
 
 // buildCommand encodes a request as a Raft command. It first checks the request size limit, the NOSPACE
 // alarm, and the quota for the values that puts with ignore_value write again.
-func (s *Server) buildCommand(ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message) (c state.Command, err error) {
+func (s *Server) buildCommand(
+	ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message,
+) (c state.Command, err error) {
 	c.Kind, c.Caller = kind, identity
 	if call := unaryCallFromContext(ctx); call != nil && call.request == r && call.encodedRequest != nil {
 		c.Body = call.encodedRequest
@@ -97,10 +99,14 @@ func (s *Server) proposeAndWait(ctx context.Context, c state.Command) (state.Com
 }
 
 // finishProposal builds the response to an applied command and records the request's latency.
-func (s *Server) finishProposal(ctx context.Context, kind state.CommandKind, begin time.Time, res state.CommandResult, err error) (proto.Message, error) {
+func (s *Server) finishProposal(
+	ctx context.Context, kind state.CommandKind, begin time.Time, res state.CommandResult, err error,
+) (proto.Message, error) {
 	if res.DeferredReads != nil {
 		reservation := responseReservation(ctx)
-		res.Err = res.DeferredReads.CompleteResponse(func(sizeBytes int) error { return reservation.GrowUpTo(s.opts.MaxWriteResponseBytes, sizeBytes) })
+		res.Err = res.DeferredReads.CompleteResponse(func(sizeBytes int) error {
+			return reservation.GrowUpTo(s.opts.MaxWriteResponseBytes, sizeBytes)
+		})
 	}
 	m, err := s.responseFromProposalResult(res, err)
 	s.requestMetrics.ObserveProposal(kind, time.Since(begin), err)

@@ -41,7 +41,8 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
-	c := rangeStreamer{server: s.Server, ctx: stream.Context(), recheckPermission: authz.recheckAuthRevision, nextKey: r.Key, rangeEnd: r.RangeEnd, readRev: r.Revision, remainingKeyCount: r.Limit,
+	c := rangeStreamer{server: s.Server, ctx: stream.Context(), recheckPermission: authz.recheckAuthRevision,
+		nextKey: r.Key, rangeEnd: r.RangeEnd, readRev: r.Revision, remainingKeyCount: r.Limit,
 		chunkRequestOptions: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
 	c.pacer = pace.New()
 	if c.remainingKeyCount <= 0 {

@@ -58,14 +58,17 @@ func forwardToSource[R replication.Response](ctx context.Context, s *Server, req
 }
 
 // forwardWrite authorizes a write as applying it would, and forwards it to the source of a replica.
-func (s *Server) forwardWrite(ctx context.Context, identity auth.Identity, request proto.Message) (resp proto.Message, forwarded bool, err error) {
+func (s *Server) forwardWrite(
+	ctx context.Context, identity auth.Identity, request proto.Message,
+) (resp proto.Message, forwarded bool, err error) {
 	if err := suspendIfInline(ctx); err != nil {
 		return nil, true, err
 	}
 	k := s.backend.Keyspace()
 	isRoot := k.Auth().Enabled() && k.Auth().CheckAdmin(identity) == nil
 	if k.Replication().AuthStale && !isRoot {
-		return nil, true, status.Error(codes.Unavailable, "the replica cannot authorize writes, because it failed to copy its source's users and roles; see metastore replica status")
+		return nil, true, status.Error(codes.Unavailable,
+			"the replica cannot authorize writes, because it failed to copy its source's users and roles; see metastore replica status")
 	}
 	if k.Auth().Enabled() && !isRoot {
 		// The permission to use a lease depends on the keys that the source has attached to it.
@@ -116,7 +119,8 @@ func (h *callMetadata) routeByKeyspaceHeader(ctx context.Context) {
 	switch {
 	case len(names) == 0 || h.routeErr != nil:
 	case h.isTenantKeyspace || isGatewayCall(ctx): // the gateway presents the member's certificate, not the client's
-		h.routeErr = status.Errorf(codes.PermissionDenied, "the %s header is allowed only on the gRPC endpoints of the default keyspace", metastorepb.KeyspaceHeader)
+		h.routeErr = status.Errorf(codes.PermissionDenied,
+			"the %s header is allowed only on the gRPC endpoints of the default keyspace", metastorepb.KeyspaceHeader)
 	default:
 		h.keyspaceName, h.isTenantKeyspace, h.hasKeyspaceHeader = names[0], true, true
 	}

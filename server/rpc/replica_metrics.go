@@ -8,9 +8,11 @@ import (
 )
 
 var (
-	descReplicaLag = newMetricDesc("metastore_keyspace_replica_lag_seconds", "Time since a replica last had all writes of its source, which it "+
-		"polls once per second. Covers at most ten replicas: the failing ones, then those with the highest lag.", "keyspace")
-	descReplicaFailing = newMetricDesc("metastore_keyspace_replica_failing", "1 if a replica reports an error, and 0 otherwise.", "keyspace")
+	descReplicaLag = newMetricDesc("metastore_keyspace_replica_lag_seconds",
+		"Time since a replica last had all writes of its source, which it "+
+			"polls once per second. Covers at most ten replicas: the failing ones, then those with the highest lag.", "keyspace")
+	descReplicaFailing = newMetricDesc("metastore_keyspace_replica_failing",
+		"1 if a replica reports an error, and 0 otherwise.", "keyspace")
 )
 
 func (m *storeMetricsCollector) collectReplicaMetrics(gauge emitGaugeFunc) {

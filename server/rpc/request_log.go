@@ -40,7 +40,8 @@ func (c *unaryCall) logRequestStats(resp any, took time.Duration) {
 	c.server.opts.Logger.Log(c.Context, c.server.logLevelForLatency(took), "request stats",
 		"start time", c.startTime, "time spent", took, "remote", remote,
 		"response type", c.metadata.method.fullName, "request count", requests, "request size", requestBytes,
-		"response count", responses, "response size", responseBytes+c.encodedResponseKVs.SizeBytes(), "request content", summarizeRequest(c.metadata.method.fullName, c.request))
+		"response count", responses, "response size", responseBytes+c.encodedResponseKVs.SizeBytes(),
+		"request content", summarizeRequest(c.metadata.method.fullName, c.request))
 }
 
 // messageKeyCountAndSize returns the number of keys in a message and its encoded size.

@@ -45,7 +45,10 @@ type keyspaceRouter struct {
 }
 
 func newKeyspaceRouter(s *Server) *keyspaceRouter {
-	r := &keyspaceRouter{defaultServer: s, clientCATracker: access.NewCATracker(s.opts.IsTrustedClientCA), tenantByOriginalID: map[state.KeyspaceID]*tenantAPI{}}
+	r := &keyspaceRouter{
+		defaultServer: s, clientCATracker: access.NewCATracker(s.opts.IsTrustedClientCA),
+		tenantByOriginalID: map[state.KeyspaceID]*tenantAPI{},
+	}
 	r.keyspacesService = admin.NewKeyspacesServer(s.adminOptions())
 	for _, domain := range s.opts.KeyspaceDomains {
 		r.keyspaceDomains = append(r.keyspaceDomains, "."+strings.Trim(domain, "."))

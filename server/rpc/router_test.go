@@ -14,7 +14,9 @@ import (
 )
 
 func TestNamesOfKeyspaces(t *testing.T) {
-	domain := newKeyspaceRouter(&Server{opts: Options{KeyspaceDomains: []string{"x.svc", "stores.test", "x.svc.cluster.local", "svc.cluster.local"}}})
+	domain := newKeyspaceRouter(&Server{
+		opts: Options{KeyspaceDomains: []string{"x.svc", "stores.test", "x.svc.cluster.local", "svc.cluster.local"}},
+	})
 	for host, want := range map[string]string{
 		"a.stores.test": "a", "a.stores.test:2379": "a", "A.Stores.Test": "a", "a.b.stores.test": "a.b", ".stores.test": "",
 		"a.stores.test.": "a", "a.stores.test..": "a", "a.stores.test..:2379": "a", "a.stores.test:2379:": "a", "[a.stores.test]:2379": "a",
@@ -24,7 +26,9 @@ func TestNamesOfKeyspaces(t *testing.T) {
 			t.Errorf("%s: %q, %v", host, name, in)
 		}
 	}
-	for _, host := range []string{"", ".", "localhost:2379", "127.0.0.1:2379", "[::1]:2379", "::1", "stores.test", "astores.test", "a.stores.test.org", "a.svc"} {
+	for _, host := range []string{
+		"", ".", "localhost:2379", "127.0.0.1:2379", "[::1]:2379", "::1", "stores.test", "astores.test", "a.stores.test.org", "a.svc",
+	} {
 		if name, in := domain.parseKeyspaceHost(host); in {
 			t.Errorf("%s: %q is inside the domain", host, name)
 		}
@@ -54,7 +58,10 @@ func TestMessagesBeyondTheDeadline(t *testing.T) {
 		info := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
-		s := &tenantStream{ServerStream: endless{ctx: ctx}, tenant: &tenantAPI{keyspaceRouter: &keyspaceRouter{}, server: &Server{backend: withSettings{info: info}}}}
+		s := &tenantStream{
+			ServerStream: endless{ctx: ctx},
+			tenant:       &tenantAPI{keyspaceRouter: &keyspaceRouter{}, server: &Server{backend: withSettings{info: info}}},
+		}
 		if err := s.RecvMsg(nil); err != nil {
 			t.Fatal(err)
 		}

@@ -46,7 +46,8 @@ func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
 	if k.Auth().CheckTxn(identity, r, newLeaseKeysLookup(k)) != nil {
 		return nil // skip this check: apply will deny the request, and failing here would reveal the key count to an unauthorized caller
 	}
-	return status.Errorf(codes.InvalidArgument, "etcdserver: the ranges of a write transaction may cover at most %d keys, but these cover %d", maxScannedKeys, n)
+	return status.Errorf(codes.InvalidArgument,
+		"etcdserver: the ranges of a write transaction may cover at most %d keys, but these cover %d", maxScannedKeys, n)
 }
 
 // rateLimitCostBytes returns the number of bytes that the keyspace's rate limiter charges for a request (see

@@ -44,7 +44,9 @@ func TestTxnScanLimit(t *testing.T) {
 		must[*pb.TxnResponse](t)(owner.Txn(t.Context(), r))
 	}
 	equal := func(end string) *pb.Compare {
-		return &pb.Compare{Key: []byte("k"), RangeEnd: []byte(end), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte("v")}}
+		return &pb.Compare{
+			Key: []byte("k"), RangeEnd: []byte(end), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte("v")},
+		}
 	}
 	few := fmt.Sprintf("k%06d", maxScannedKeys/2)
 	ops := func(o ...*pb.RequestOp) []*pb.RequestOp { return o }
@@ -53,10 +55,12 @@ func TestTxnScanLimit(t *testing.T) {
 		request *pb.TxnRequest
 		refused bool
 	}{
-		"a compare":              {&pb.TxnRequest{Compare: compares(equal("l")), Success: ops(put("other"))}, true},
-		"few compared":           {&pb.TxnRequest{Compare: compares(equal(few), equal(few)), Success: ops(put("other"))}, false},
-		"few compared too often": {&pb.TxnRequest{Compare: compares(equal(few), equal(few), equal("k000001")), Success: ops(put("other"))}, true},
-		"a list":                 {&pb.TxnRequest{Success: ops(put("other"), list(&pb.RangeRequest{}))}, true},
+		"a compare":    {&pb.TxnRequest{Compare: compares(equal("l")), Success: ops(put("other"))}, true},
+		"few compared": {&pb.TxnRequest{Compare: compares(equal(few), equal(few)), Success: ops(put("other"))}, false},
+		"few compared too often": {
+			&pb.TxnRequest{Compare: compares(equal(few), equal(few), equal("k000001")), Success: ops(put("other"))}, true,
+		},
+		"a list": {&pb.TxnRequest{Success: ops(put("other"), list(&pb.RangeRequest{}))}, true},
 		"a nested list": {&pb.TxnRequest{Success: ops(put("other"), &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{
 			RequestTxn: &pb.TxnRequest{Success: ops(list(&pb.RangeRequest{}))},
 		}})}, true},
@@ -67,7 +71,8 @@ func TestTxnScanLimit(t *testing.T) {
 		"only reads":       {&pb.TxnRequest{Compare: compares(equal("l")), Success: ops(list(&pb.RangeRequest{}))}, false},
 	} {
 		_, err := keyspace.Txn(t.Context(), c.request)
-		if refused := status.Code(err) == codes.InvalidArgument && strings.Contains(err.Error(), "100000 keys"); refused != c.refused || err != nil && !refused {
+		if refused := status.Code(err) == codes.InvalidArgument &&
+			strings.Contains(err.Error(), "100000 keys"); refused != c.refused || err != nil && !refused {
 			t.Errorf("%s: %v", name, err)
 		}
 		if _, err := owner.Txn(t.Context(), c.request); err != nil {
@@ -106,7 +111,8 @@ func TestTxnReadsCountTowardRateLimit(t *testing.T) {
 	}
 	const keys = 100
 	for i := range keys {
-		call(t.Context(), pb.KV_Put_FullMethodName, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, access.BytesPerRateLimitToken)})
+		call(t.Context(), pb.KV_Put_FullMethodName,
+			&pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, access.BytesPerRateLimitToken)})
 	}
 	a := s.keyspaceRouter.findTenant("a")
 	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("k"), RangeEnd: []byte("l")}}, Success: []*pb.RequestOp{

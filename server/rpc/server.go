@@ -76,12 +76,16 @@ type Server struct {
 // registry.
 func New(b Backend, o Options) (*Server, error) {
 	s := &Server{
-		backend: b, opts: o.withDefaults(), jwtClock: time.Now, healthServer: health.NewServer(), codec: codec.New(), passwordLimiter: newPasswordLimiter(),
-		healthCheckMetrics: httpapi.NewHealthCheckMetrics(), requestMetrics: callmetrics.NewRequestMetrics(), grpcMetrics: callmetrics.NewGRPCMetrics(o.EnableLatencyHistograms),
-		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots),
-		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes), changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
+		backend: b, opts: o.withDefaults(), jwtClock: time.Now, healthServer: health.NewServer(), codec: codec.New(),
+		passwordLimiter:    newPasswordLimiter(),
+		healthCheckMetrics: httpapi.NewHealthCheckMetrics(), requestMetrics: callmetrics.NewRequestMetrics(),
+		grpcMetrics: callmetrics.NewGRPCMetrics(o.EnableLatencyHistograms),
+		defragLock:  make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots),
+		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes),
+		changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
 	}
-	s.requestMemoryBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))), s.opts.RequestBudgetBytes, nil)
+	s.requestMemoryBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))),
+		s.opts.RequestBudgetBytes, nil)
 	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, pace.NewForResourceHolder)
 	s.leaderLossMonitor, s.readBatcher.server = leaderLossMonitor{backend: b, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
 	s.storeMetrics, s.Endpoints = &storeMetricsCollector{server: s}, s.newHTTPEndpoints(s.opts.MetricsRegistry)

@@ -45,7 +45,8 @@ func TestLeases(t *testing.T) {
 	if k := must[*clientv3.LeaseKeepAliveResponse](t)(c.KeepAliveOnce(ctx, a.ID)); k.TTL != 60 {
 		t.Errorf("kept alive %+v", k)
 	}
-	if _, err := c.KeepAliveOnce(ctx, 12345); !errors.Is(err, rpctypes.ErrLeaseNotFound) { // the server responds with TTL 0, which the client turns into this error
+	// The server responds with TTL 0, which the client turns into this error.
+	if _, err := c.KeepAliveOnce(ctx, 12345); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		t.Errorf("keep-alive of an unknown lease: %v", err)
 	}
 	first := grant(c.Grant(ctx, 30)) // this lease expires first
@@ -84,7 +85,8 @@ func TestCluster(t *testing.T) {
 		t.Errorf("removed %v", r.Members)
 	}
 	l := must[*clientv3.MemberListResponse](t)(c.MemberList(ctx))
-	if len(l.Members) != 1 || l.Members[0].Name != "one" || l.Members[0].ClientURLs[0] != "http://127.0.0.1:2379" || l.Header.Revision != 0 {
+	if len(l.Members) != 1 || l.Members[0].Name != "one" || l.Members[0].ClientURLs[0] != "http://127.0.0.1:2379" ||
+		l.Header.Revision != 0 {
 		t.Errorf("members %v, header %v", l.Members, l.Header)
 	}
 }
@@ -95,12 +97,14 @@ func TestMaintenance(t *testing.T) {
 	must[*clientv3.PutResponse](t)(c.Put(ctx, "a", "1"))
 	st := must[*clientv3.StatusResponse](t)(c.Status(ctx, s.addr))
 	if st.Version != "3.7.3" || st.StorageVersion != "3.7.0" || st.Leader != testMember || st.RaftIndex != 2 || st.RaftAppliedIndex != 2 ||
-		st.RaftTerm != 5 || st.DbSize == 0 || st.DbSizeInUse == 0 || st.DbSizeQuota != 2<<30 || st.IsLearner || len(st.Errors) != 0 || st.Header.Revision != 2 {
+		st.RaftTerm != 5 || st.DbSize == 0 || st.DbSizeInUse == 0 || st.DbSizeQuota != 2<<30 || st.IsLearner ||
+		len(st.Errors) != 0 || st.Header.Revision != 2 {
 		t.Errorf("status %v", st)
 	}
 	var header metadata.MD
 	must[*pb.StatusResponse](t)(pb.NewMaintenanceClient(s.conn).Status(ctx, &pb.StatusRequest{}, grpc.Header(&header)))
-	if got := slices.Concat(header[headerMetaStoreVersion], header[headerLastLogIndex], header[headerLastLogTerm], header[headerMemberSettings]); !slices.Equal(got, []string{Version, "42", "7", `{"a":1}`}) {
+	if got := slices.Concat(header[headerMetaStoreVersion], header[headerLastLogIndex], header[headerLastLogTerm],
+		header[headerMemberSettings]); !slices.Equal(got, []string{Version, "42", "7", `{"a":1}`}) {
 		t.Errorf("version, end of the log and settings are %v", got)
 	}
 	h := must[*clientv3.HashKVResponse](t)(c.HashKV(ctx, s.addr, 0))
@@ -149,7 +153,8 @@ func TestHTTP(t *testing.T) {
 	}
 	_, version := fetch("/version")
 	var v map[string]string
-	if err := json.Unmarshal([]byte(version), &v); err != nil || v["etcdserver"] != "3.7.3" || v["storage"] != "3.7.0" || v["etcdcluster"] == "" || len(v) != 3 {
+	if err := json.Unmarshal([]byte(version), &v); err != nil || v["etcdserver"] != "3.7.3" ||
+		v["storage"] != "3.7.0" || v["etcdcluster"] == "" || len(v) != 3 {
 		t.Errorf("version %s", version)
 	}
 	const healthy = `{"health":"true","reason":""}`

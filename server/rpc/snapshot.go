@@ -32,7 +32,8 @@ const (
 )
 
 // errSnapshotEngineClosed is returned if the storage engine is closed while a snapshot is being sent.
-var errSnapshotEngineClosed = status.Error(codes.Unavailable, "snapshot canceled: the member is stopping, or has replaced its data with a Raft snapshot; retry")
+var errSnapshotEngineClosed = status.Error(codes.Unavailable,
+	"snapshot canceled: the member is stopping, or has replaced its data with a Raft snapshot; retry")
 
 // Snapshot streams the state of this member as an etcd database file.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
@@ -41,7 +42,9 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerSt
 		return err
 	}
 	version := s.storageVersion()
-	return s.sendSnapshot(ctx, s.snapshotSemaphore, func() error { return s.authorizeAdmin(ctx) }, func(chunk []byte, remaining int64) error {
+	return s.sendSnapshot(ctx, s.snapshotSemaphore, func() error {
+		return s.authorizeAdmin(ctx)
+	}, func(chunk []byte, remaining int64) error {
 		return stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(remaining), Blob: chunk, Version: version})
 	})
 }
@@ -49,7 +52,9 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerSt
 // sendSnapshot streams a consistent snapshot of the keyspace through send. It first waits for the semaphore
 // in the slots parameter, which limits concurrent snapshots. Permissions may change during that wait, so it
 // then calls recheck to authorize the caller again.
-func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck func() error, send func(chunk []byte, remaining int64) error) error {
+func (s *Server) sendSnapshot(
+	ctx context.Context, slots chan struct{}, recheck func() error, send func(chunk []byte, remaining int64) error,
+) error {
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()

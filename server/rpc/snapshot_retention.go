@@ -49,6 +49,7 @@ func (l *snapshotRetainedSpaceLimit) checkRetainedSpace(size engine.SpaceUsage) 
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted,
-		"snapshot canceled: it keeps about %s of compacted data from being freed, and the member needs that space; retry, and read the snapshot faster",
+		"snapshot canceled: it keeps about %s of compacted data from being freed, and the member needs that space; "+
+			"retry, and read the snapshot faster",
 		humanize.IBytes(uint64(retained)))
 }

@@ -123,7 +123,9 @@ func TestRetentionLimit(t *testing.T) {
 		"no quota, exceeds the spare space": {-1, [][3]int64{{600, 600, 150}, {800, 600, 150}}, true},
 	} {
 		size := func(i int) engine.SpaceUsage {
-			return engine.SpaceUsage{TotalBytes: c.sizes[i][0] << 20, UsedBytes: c.sizes[i][1] << 20, QuotaExemptUnusedBytes: c.sizes[i][2] << 20}
+			return engine.SpaceUsage{
+				TotalBytes: c.sizes[i][0] << 20, UsedBytes: c.sizes[i][1] << 20, QuotaExemptUnusedBytes: c.sizes[i][2] << 20,
+			}
 		}
 		limit := newSnapshotRetainedSpaceLimit(c.quota<<20, size(0))
 		var err error
@@ -175,7 +177,8 @@ func TestExportDoesNotWaitForSnapshots(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	to := &exported{ctx: ctx}
-	if err := admin.NewKeyspacesServer(s.adminOptions()).Export(&metastorepb.KeyspaceExportRequest{Name: "a"}, to); err != nil || to.bytes == 0 {
+	if err := admin.NewKeyspacesServer(s.adminOptions()).Export(&metastorepb.KeyspaceExportRequest{Name: "a"}, to); err != nil ||
+		to.bytes == 0 {
 		t.Errorf("exported %d bytes: %v", to.bytes, err)
 	}
 }

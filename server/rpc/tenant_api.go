@@ -42,14 +42,23 @@ type tenantAPI struct {
 }
 
 func newTenantAPI(base *Server, k *state.Keyspace) *tenantAPI {
-	a := &tenantAPI{keyspaceRouter: base.keyspaceRouter, serviceByName: map[string]any{}, unaryHandlerByMethod: map[string]grpc.UnaryHandler{}, exportSemaphore: make(chan struct{}, maxConcurrentSnapshots), restoreLock: make(chan struct{}, 1)}
-	s := &Server{
-		backend: base.opts.Keyspaces.BackendFor(k), opts: base.opts, requestMetrics: base.requestMetrics, codec: base.codec, grpcMetrics: base.grpcMetrics, jwtClock: base.jwtClock,
-		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, 1), healthServer: base.healthServer, healthCheckMetrics: base.healthCheckMetrics,
-		hashLock: make(chan struct{}, 1), hashSemaphore: base.hashSemaphore, changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
-		requestMemoryBudget: base.requestMemoryBudget, responseMemoryBudget: base.responseMemoryBudget, passwordLimiter: base.passwordLimiter.newTenantLimiter(), tenantAPI: a, replicas: base.replicas,
+	a := &tenantAPI{
+		keyspaceRouter: base.keyspaceRouter, serviceByName: map[string]any{}, unaryHandlerByMethod: map[string]grpc.UnaryHandler{},
+		exportSemaphore: make(chan struct{}, maxConcurrentSnapshots), restoreLock: make(chan struct{}, 1),
 	}
-	s.storeMetrics, s.leaderLossMonitor, s.readBatcher.server = &storeMetricsCollector{server: s}, leaderLossMonitor{backend: s.backend, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
+	s := &Server{
+		backend: base.opts.Keyspaces.BackendFor(k), opts: base.opts, requestMetrics: base.requestMetrics,
+		codec: base.codec, grpcMetrics: base.grpcMetrics, jwtClock: base.jwtClock,
+		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, 1), healthServer: base.healthServer,
+		healthCheckMetrics: base.healthCheckMetrics,
+		hashLock:           make(chan struct{}, 1), hashSemaphore: base.hashSemaphore,
+		changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
+		requestMemoryBudget:     base.requestMemoryBudget, responseMemoryBudget: base.responseMemoryBudget,
+		passwordLimiter: base.passwordLimiter.newTenantLimiter(), tenantAPI: a, replicas: base.replicas,
+	}
+	s.storeMetrics, s.leaderLossMonitor, s.readBatcher.server = &storeMetricsCollector{server: s}, leaderLossMonitor{
+		backend: s.backend, leaderLossTimeout: s.opts.LeaderLossTimeout,
+	}, s
 	a.server = s
 	s.registerKeyspaceServices(a)
 	return a

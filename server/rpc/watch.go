@@ -40,7 +40,10 @@ func (s *watchServer) Watch(stream watchStream) error {
 			cancel(err)
 		}
 	}()
-	sender := &watchSender{watchServer: s, watchers: events, authorizer: watchAuthorizer{server: s, ctx: ctx}, grpcStream: stream, eventsResponse: codec.WatchEventsResponse{Header: new(pb.ResponseHeader)}}
+	sender := &watchSender{
+		watchServer: s, watchers: events, authorizer: watchAuthorizer{server: s, ctx: ctx}, grpcStream: stream,
+		eventsResponse: codec.WatchEventsResponse{Header: new(pb.ResponseHeader)},
+	}
 	err := events.Run(ctx, sender.authorizeAndSend)
 	switch {
 	case ctx.Err() != nil:

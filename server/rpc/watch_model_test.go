@@ -33,7 +33,8 @@ func TestWatchModel(t *testing.T) {
 	t.Logf("reproduce with -watch-seed=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	s := serve(t, Options{MaxRequestBytes: 32 << 10}, watch.Options{
-		MaxOutboxEvents: 1 << rng.IntN(13), MaxReplayStepBytes: 1 << (10 + rng.IntN(8)), MaxHistoryReaders: 1 + rng.IntN(2), ProgressNotifyInterval: time.Millisecond,
+		MaxOutboxEvents: 1 << rng.IntN(13), MaxReplayStepBytes: 1 << (10 + rng.IntN(8)),
+		MaxHistoryReaders: 1 + rng.IntN(2), ProgressNotifyInterval: time.Millisecond,
 	})
 	must[any](t)(s.FinishUpgrade(t.Context()))
 	m := &watchModel{t: t, rng: rng, client: s.client, values: map[string]string{}, events: make([][]modelEvent, 2)}

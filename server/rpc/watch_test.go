@@ -97,11 +97,17 @@ func TestWatchProtocol(t *testing.T) {
 	w.send(create(&pb.WatchCreateRequest{Key: []byte("b"), RangeEnd: []byte("a")}))
 	w.want(0, &pb.WatchResponse{Header: at(4), WatchId: -1, Created: true, Canceled: true, CancelReason: "mvcc: watcher range is empty"})
 	w.send(create(&pb.WatchCreateRequest{Key: []byte("b"), StartRevision: -1}))
-	w.want(0, &pb.WatchResponse{Header: at(4), WatchId: -1, Created: true, Canceled: true, CancelReason: "etcdserver: mvcc: required revision has been compacted"})
-	w.send(create(&pb.WatchCreateRequest{RangeEnd: []byte{0}, WatchId: 7, Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}}))
+	w.want(0, &pb.WatchResponse{
+		Header: at(4), WatchId: -1, Created: true, Canceled: true, CancelReason: "etcdserver: mvcc: required revision has been compacted",
+	})
+	w.send(create(&pb.WatchCreateRequest{
+		RangeEnd: []byte{0}, WatchId: 7, Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
+	}))
 	w.want(0, &pb.WatchResponse{Header: at(4), WatchId: 7, Created: true})
 	w.send(create(&pb.WatchCreateRequest{Key: []byte("b"), WatchId: 7}))
-	w.want(0, &pb.WatchResponse{Header: at(4), WatchId: -1, Created: true, Canceled: true, CancelReason: "mvcc: duplicate watch ID provided on the WatchStream"})
+	w.want(0, &pb.WatchResponse{
+		Header: at(4), WatchId: -1, Created: true, Canceled: true, CancelReason: "mvcc: duplicate watch ID provided on the WatchStream",
+	})
 	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 	w.want(0, &pb.WatchResponse{Header: at(4), WatchId: -1})
 
@@ -234,7 +240,8 @@ func TestStreamsThatRequireALeader(t *testing.T) {
 	if _, err := openWatch(t, ctx, s).Recv(); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
 		t.Errorf("new watch: %v", err)
 	}
-	if _, err := pb.NewKVClient(s.conn).Range(ctx, &pb.RangeRequest{Key: []byte("a")}); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
+	if _, err := pb.NewKVClient(s.conn).
+		Range(ctx, &pb.RangeRequest{Key: []byte("a")}); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
 		t.Errorf("get: %v", err)
 	}
 	if _, _, err := s.Propose(t.Context(), putCommand(t, "a", "")); err != nil {

@@ -98,7 +98,8 @@ func run(dir, address string) error {
 	}
 	m, s := cmux.New(l), &store{pending: make(chan pendingPut, maxPending)}
 	grpcListener, httpListener := m.Match(cmux.HTTP2()), m.Match(cmux.Any())
-	g := grpc.NewServer(grpc.MaxConcurrentStreams(math.MaxUint32), grpc.ReadBufferSize(readBufferBytes), grpc.NumStreamWorkers(streamWorkers))
+	g := grpc.NewServer(grpc.MaxConcurrentStreams(math.MaxUint32), grpc.ReadBufferSize(readBufferBytes),
+		grpc.NumStreamWorkers(streamWorkers))
 	pb.RegisterKVServer(g, s)
 	health := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"health":"true"}`) })
 	errCh := make(chan error, 4)

@@ -86,7 +86,9 @@ func writeFields(out *bytes.Buffer, path string, schema *apiextensionsv1.JSONSch
 
 // isKubernetesType reports whether the field at path has a built-in Kubernetes type.
 func isKubernetesType(path string) bool {
-	for _, suffix := range []string{"conditions", "affinity", "tolerations", "topologySpreadConstraints", "imagePullSecrets", "seLinuxOptions", "clientsFrom"} {
+	for _, suffix := range []string{
+		"conditions", "affinity", "tolerations", "topologySpreadConstraints", "imagePullSecrets", "seLinuxOptions", "clientsFrom",
+	} {
 		if path == suffix || strings.HasSuffix(path, "."+suffix) {
 			return true
 		}

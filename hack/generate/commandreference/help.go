@@ -25,7 +25,8 @@ type flag struct{ name, shorthand, valueType, defaultValue, usage string }
 
 var (
 	// flagLine matches a line of pflag's FlagUsages. A boolean flag has no type, and a zero default is omitted.
-	flagLine = regexp.MustCompile(`^  (?:(-\w), |    )(--[\w.-]+)(?:\[=true\|false\]| (\w+))?  +(.*?)(?: \(default (".*"|\[\S*\]|true|-?\d\S*)\))?$`)
+	flagLine = regexp.MustCompile(
+		`^  (?:(-\w), |    )(--[\w.-]+)(?:\[=true\|false\]| (\w+))?  +(.*?)(?: \(default (".*"|\[\S*\]|true|-?\d\S*)\))?$`)
 
 	// The --help output of the server depends on the build in one place. The manual describes a build with RocksDB.
 	withRocksDB = strings.NewReplacer(` This binary was built without RocksDB. (default "memory")`, ` (default "rocksdb")`)
@@ -63,7 +64,8 @@ func readCommand(name, binary string, args ...string) (*command, error) {
 				return nil, fmt.Errorf("%s --help: cannot parse the flag %q", c.name, text)
 			}
 			if m[2] != "--help" && m[2] != "--version" {
-				c.flags = append(c.flags, flag{name: m[2], shorthand: m[1], valueType: cmp.Or(m[3], "bool"), usage: m[4], defaultValue: plainDefault(m[5])})
+				c.flags = append(c.flags,
+					flag{name: m[2], shorthand: m[1], valueType: cmp.Or(m[3], "bool"), usage: m[4], defaultValue: plainDefault(m[5])})
 			}
 		case strings.HasSuffix(heading, "Commands:") || strings.HasSuffix(heading, " commands"):
 			word, summary, _ := strings.Cut(text, " ")

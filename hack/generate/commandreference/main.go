@@ -156,7 +156,8 @@ func (p *page) writeFlags(c *command) {
 func (p *page) writeFlagTable(flags []flag) {
 	p.WriteString("\n| Flag | Type | Default | Description |\n| --- | --- | --- | --- |\n")
 	for _, f := range flags {
-		fmt.Fprintf(p, "| %s | %s | %s | %s |\n", codeList([]string{f.name, f.shorthand}), f.valueType, codeList([]string{f.defaultValue}), escape(f.usage))
+		fmt.Fprintf(p, "| %s | %s | %s | %s |\n", codeList([]string{f.name, f.shorthand}), f.valueType,
+			codeList([]string{f.defaultValue}), escape(f.usage))
 	}
 }
 

@@ -102,7 +102,9 @@ func apiBlocks(t *testing.T) []block {
 // operatorFiles returns the code that computes conditions. Raft group balancing sets none.
 func operatorFiles(t *testing.T, fset *token.FileSet) []*ast.File {
 	t.Helper()
-	return slices.DeleteFunc(parseSources(t, fset, "operator/controller", "operator/plan"), func(f *ast.File) bool { return f.Name.Name == "groups" })
+	return slices.DeleteFunc(parseSources(t, fset, "operator/controller", "operator/plan"), func(f *ast.File) bool {
+		return f.Name.Name == "groups"
+	})
 }
 
 // parseSources parses the production code in dirs and below.

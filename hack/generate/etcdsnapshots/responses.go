@@ -66,7 +66,8 @@ func (f *filler) fill() {
 	f.revs = f.revs[1:] // the first recorded revision has been compacted
 	f.recordRevision()
 	f.put(30, 35, "again", clientv3.WithLease(f.leases[1]))
-	f.recordError(c.Txn(ctx).Then(clientv3.OpPut("bin\x00\xff", "\x00\xfe"), clientv3.OpPut("empty", ""), clientv3.OpDelete("key/11", clientv3.WithPrefix())).Commit())
+	f.recordError(c.Txn(ctx).Then(clientv3.OpPut("bin\x00\xff", "\x00\xfe"), clientv3.OpPut("empty", ""),
+		clientv3.OpDelete("key/11", clientv3.WithPrefix())).Commit())
 	f.recordRevision()
 }
 

@@ -68,7 +68,9 @@ func (s source) write(dir string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		header := fmt.Sprintf("# %s of %s@%s (Apache-2.0), without descriptions, status and operation.\n# Written by `make foreign-kinds`.\n", name, s.module, s.version)
+		header := fmt.Sprintf(
+			"# %s of %s@%s (Apache-2.0), without descriptions, status and operation.\n# Written by `make foreign-kinds`.\n",
+			name, s.module, s.version)
 		if err := os.WriteFile(filepath.Join(dir, path.Base(name)), append([]byte(header), out...), 0o644); err != nil {
 			return err
 		}

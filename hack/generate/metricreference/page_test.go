@@ -24,7 +24,8 @@ const pageHeader = "# Metrics\n\n" +
 	"Members and the operator also export the standard `go_*` and `process_*` metrics, members the `promhttp_*` metrics, " +
 	"and the operator those of controller-runtime, such as `controller_runtime_*` and `workqueue_*`.\n"
 
-const memberIntro = "A member serves `/metrics` on its client URLs and on `--listen-metrics-urls`. Both storage engines export the same metrics. " +
+const memberIntro = "A member serves `/metrics` on its client URLs and on `--listen-metrics-urls`. " +
+	"Both storage engines export the same metrics. " +
 	"A metric that means the same as in etcd has etcd's name, type and labels."
 
 const keyspaceIntro = "A request for `/metrics` at the host name of a keyspace returns only the following metrics, for that keyspace. " +

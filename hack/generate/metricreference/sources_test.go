@@ -81,7 +81,8 @@ func memberMetrics(t *testing.T) (member, keyspace metricSet) {
 		}
 	}
 	source := &metastorepb.ReplicaSource{Endpoints: []string{address}, Keyspace: "a"}
-	if _, err := metastorepb.NewReplicasClient(conn).Start(ctx, &metastorepb.ReplicaStartRequest{Keyspace: "replica", Source: source}); err != nil {
+	if _, err := metastorepb.NewReplicasClient(conn).
+		Start(ctx, &metastorepb.ReplicaStartRequest{Keyspace: "replica", Source: source}); err != nil {
 		t.Fatal(err)
 	}
 	for _, host := range []string{keyspaceHost, address} {
@@ -147,7 +148,8 @@ func startMember(ctx context.Context, t *testing.T, keyspaceDomain string) strin
 }
 
 func dial(t *testing.T, address, host string) *grpc.ClientConn {
-	conn, err := grpc.NewClient(address, grpc.WithAuthority(host), grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(address, grpc.WithAuthority(host), grpc.WithNoProxy(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,8 @@ import (
 func main() {
 	out := flag.String("o", "", "the file to write")
 	version := flag.String("version", "", "the release version of the binaries")
-	packages := flag.String("debian", "", "comma-separated Debian packages whose libraries are linked, as installed package names or .deb files")
+	packages := flag.String("debian", "",
+		"comma-separated Debian packages whose libraries are linked, as installed package names or .deb files")
 	flag.Parse()
 	if *out == "" || flag.NArg() == 0 {
 		fmt.Fprintln(os.Stderr, "usage: sbom -o FILE -version V [-debian PACKAGE,...] BINARY...")
@@ -63,7 +64,9 @@ func run(out, version, packages string, binaries []string) error {
 	bom := cdx.NewBOM()
 	bom.Metadata = &cdx.Metadata{
 		Timestamp: time.Unix(epoch, 0).UTC().Format(time.RFC3339),
-		Component: &cdx.Component{BOMRef: "metastore", Type: cdx.ComponentTypeApplication, Name: "metastore", Version: version, Components: &names},
+		Component: &cdx.Component{
+			BOMRef: "metastore", Type: cdx.ComponentTypeApplication, Name: "metastore", Version: version, Components: &names,
+		},
 	}
 	bom.Components = &components
 	var text bytes.Buffer

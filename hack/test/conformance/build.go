@@ -55,7 +55,8 @@ func stampMatches(file, stamp string) bool {
 
 func (b builder) isUpToDate(s suite) bool {
 	_, err := os.Stat(b.binary(s))
-	return err == nil && stampMatches(b.binary(s)+".stamp", s.module.stamp()) && stampMatches(s.module.copyDir(b.scratch)+".stamp", s.module.stamp())
+	return err == nil && stampMatches(b.binary(s)+".stamp", s.module.stamp()) &&
+		stampMatches(s.module.copyDir(b.scratch)+".stamp", s.module.stamp())
 }
 
 // prepareCopy creates the module's patched copy if it is out of date, and returns its directory.

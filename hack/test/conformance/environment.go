@@ -37,7 +37,8 @@ func newEnvironment(s settings) (e *environment, err error) {
 		e.label += "-keyspace"
 	}
 	e.builder = builder{scratch: s.scratch, logf: func(format string, args ...any) { fmt.Printf("    "+format+"\n", args...) }}
-	e.logDir, e.tempDir, e.binDir = filepath.Join(s.scratch, "out", e.label), filepath.Join(s.scratch, "t"), filepath.Join(s.scratch, "run-"+e.label)
+	e.logDir, e.tempDir, e.binDir = filepath.Join(s.scratch, "out", e.label), filepath.Join(s.scratch, "t"),
+		filepath.Join(s.scratch, "run-"+e.label)
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err

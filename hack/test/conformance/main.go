@@ -51,7 +51,8 @@ func main() {
 	flag.StringVar(&s.group, "group", "", "run only this group of tests (see suites.go)")
 	flag.StringVar(&s.match, "run", "", "run only the tests that match this regular expression")
 	flag.BoolVar(&s.fast, "fast", false, "run only the fast subset that CI runs for every change")
-	flag.BoolVar(&s.keyspace, "keyspace", false, "run the suites in a keyspace, selected by host name, while other keyspaces are under load")
+	flag.BoolVar(&s.keyspace, "keyspace", false,
+		"run the suites in a keyspace, selected by host name, while other keyspaces are under load")
 	flag.IntVar(&s.parallel, "parallel", 0, "number of tests to run in parallel; 0 derives it from the number of CPUs")
 	flag.Parse()
 	if s.parallel == 0 {
@@ -91,7 +92,9 @@ func run(ctx context.Context, s settings) error {
 	if err := validateSuiteNames(exceptions); err != nil {
 		return err
 	}
-	selected := slices.DeleteFunc(slices.Clone(suites), func(t suite) bool { return s.suite != "" && s.suite != t.name || s.fast && t.fast == "" })
+	selected := slices.DeleteFunc(slices.Clone(suites), func(t suite) bool {
+		return s.suite != "" && s.suite != t.name || s.fast && t.fast == ""
+	})
 	if len(selected) == 0 {
 		return fmt.Errorf("no such suite: %s", s.suite)
 	}

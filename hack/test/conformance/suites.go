@@ -43,13 +43,16 @@ var suites = []suite{
 		// Run each test with two cluster configurations instead of three, omitting auto-TLS.
 		fastEnv: []string{"E2E_TEST_MINIMAL=true"},
 		fast:    `Test.*`,
-		slow:    `TestAuthority|TestMember(Add|Remove)|TestVerifyHashKV.*|TestUserAdd_Simple|TestAuthJWTExpire|TestLeaseGrantTimeToLiveExpired|TestLeaseGrantAndList|TestAuthMemberAdd|Test.*With(Root|User|No|Invalid)Auth`,
+		slow: `TestAuthority|TestMember(Add|Remove)|TestVerifyHashKV.*|TestUserAdd_Simple|TestAuthJWTExpire` +
+			`|TestLeaseGrantTimeToLiveExpired|TestLeaseGrantAndList|TestAuthMemberAdd` +
+			`|Test.*With(Root|User|No|Invalid)Auth`,
 
 		fastInKeyspace: `TestKVPut|TestAuthWriteKey|TestMemberList`,
 	},
 	{
 		name: "e2e", module: etcdTests, dir: "e2e", testCount: 220, timeout: 5 * time.Minute, needsBinDir: true,
-		fast: groups["kv"] + `|TestCurlV3(KV|Watch|Lease|Lock|Election|Txn|Cluster|Maintenance(Hash|Status|Alarm)|Auth).*|TestHTTP.*|TestCtlV3(Watch|Lease|Elect|Snapshot)[A-Za-z]*`,
+		fast: groups["kv"] + `|TestCurlV3(KV|Watch|Lease|Lock|Election|Txn|Cluster|Maintenance(Hash|Status|Alarm)|Auth).*` +
+			`|TestHTTP.*|TestCtlV3(Watch|Lease|Elect|Snapshot)[A-Za-z]*`,
 		slow: `TestClusterVersion|TestCtlV3(Serializable|Linearizable)Read|TestCtlV3Lease.*TimeTo.*`,
 
 		fastInKeyspace: `TestCtlV3(Elect|Snapshot|WatchNoTLS)|TestCurlV3(LockOperations|MaintenanceHashKV)`,
@@ -59,7 +62,8 @@ var suites = []suite{
 		fast:           `Test.*`,
 		fastInKeyspace: `TestCreate|TestGuaranteedUpdate|TestGetListRecursivePrefix|TestConsistentList`,
 
-		slow: `TestWatch|TestCompact|Test(Create(Ready|Health)|RateLimitHealth|TimeTravelHealth)check|TestWatchChanSync`,
+		slow: `TestWatch|TestCompact|Test(Create(Ready|Health)|RateLimitHealth|TimeTravelHealth)check` +
+			`|TestWatchChanSync`,
 	},
 	{name: "factory", module: apiserver, dir: "pkg/storage/storagebackend/factory", testCount: 6, timeout: 10 * time.Minute},
 }
@@ -67,14 +71,17 @@ var suites = []suite{
 // groups maps the values of -group to test name patterns. Tests that are in no group run only if -group is
 // not set.
 var groups = map[string]string{
-	"kv":        `TestCtlV3(Put|Get(Timeout|Format|Rev|MinMax|KeysOnly|CountOnly)|DelTimeout|Serializable|Linearizable|Version|DialWith|RoleAdd|Completion).*|TestUtlV3CompletionBash|TestTxnRangeConsistency|TestClusterVersion`,
-	"watch":     `Test.*Watch.*`,
-	"lease":     `Test.*Lease.*`,
-	"auth":      `Test.*Auth.*`,
-	"member":    `Test.*(Member|MoveLeader|RuntimeReconfig|ForceNewCluster|Reproduce20340|InPlaceRecovery).*`,
-	"curl":      `TestCurl.*`,
-	"config":    `TestEtcd.*|TestGrpcproxyAnd.*|TestBootstrapDefragFlag|TestSnapshotCatchupEntriesFlag`,
-	"health":    `TestHTTP.*|TestGracefulShutdown|TestNoErrorLogs.*|TestServerJsonLogging|TestConnection.*|TestWarningApplyDuration`,
+	"kv": `TestCtlV3(Put|Get(Timeout|Format|Rev|MinMax|KeysOnly|CountOnly)|DelTimeout).*` +
+		`|TestCtlV3(Serializable|Linearizable|Version|DialWith|RoleAdd|Completion).*` +
+		`|TestUtlV3CompletionBash|TestTxnRangeConsistency|TestClusterVersion`,
+	"watch":  `Test.*Watch.*`,
+	"lease":  `Test.*Lease.*`,
+	"auth":   `Test.*Auth.*`,
+	"member": `Test.*(Member|MoveLeader|RuntimeReconfig|ForceNewCluster|Reproduce20340|InPlaceRecovery).*`,
+	"curl":   `TestCurl.*`,
+	"config": `TestEtcd.*|TestGrpcproxyAnd.*|TestBootstrapDefragFlag|TestSnapshotCatchupEntriesFlag`,
+	"health": `TestHTTP.*|TestGracefulShutdown|TestNoErrorLogs.*|TestServerJsonLogging|TestConnection.*` +
+		`|TestWarningApplyDuration`,
 	"metrics":   `TestV3(Metrics|Learner).*|TestNoMetricsMissing`,
 	"snapshot":  `Test.*Snapshot.*|TestIssue6361|TestRestoreCompactionRevBump`,
 	"proxy":     `TestGrpcProxy.*|TestGateway`,

@@ -244,7 +244,8 @@ func TestAlertsFire(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if out, err := exec.Command(cachePath(t, "tools", "promtool"), "test", "rules", filepath.Join(dir, "tests.yaml")).CombinedOutput(); err != nil {
+	if out, err := exec.Command(cachePath(t, "tools", "promtool"), "test", "rules", filepath.Join(dir, "tests.yaml")).
+		CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

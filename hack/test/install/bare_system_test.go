@@ -74,7 +74,8 @@ func (s *bareSystem) awaitBoot(parent int) {
 		if process, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", parent)); bytes.Contains(process, []byte(") Z ")) {
 			s.t.Fatal("systemd-nspawn has ended")
 		}
-		child, _ := exec.Command("pgrep", "--exact", "--parent", fmt.Sprint(parent), "systemd").Output() // pgrep fails until the process exists
+		// Pgrep fails until the process exists.
+		child, _ := exec.Command("pgrep", "--exact", "--parent", fmt.Sprint(parent), "systemd").Output()
 		if s.init = strings.TrimSpace(string(child)); s.init == "" {
 			continue
 		}
@@ -93,7 +94,10 @@ func (s *bareSystem) enter(line string, more ...string) (string, error) {
 	defer cancel()
 	args := append([]string{"--target", s.init, "--mount", "--pid", "--uts", "--ipc", "--cgroup", "--root", "--wd"}, more...)
 	cmd := exec.CommandContext(ctx, "nsenter", append(args, "/bin/bash", "-o", "pipefail", "-c", "cd /release && "+line)...)
-	cmd.Env = []string{"HOME=/root", "PATH=/root/.krew/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "KREW_NO_UPGRADE_CHECK=1", "ETCDCTL_COMMAND_TIMEOUT=1m"}
+	cmd.Env = []string{
+		"HOME=/root", "PATH=/root/.krew/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "KREW_NO_UPGRADE_CHECK=1",
+		"ETCDCTL_COMMAND_TIMEOUT=1m",
+	}
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -130,7 +134,8 @@ func (s *bareSystem) wantPlugin(kubeconfig string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if out, err := s.enter("kubectl metastore status --kubeconfig=/root/kubeconfig"); err != nil || !strings.Contains(out, "store in namespace") {
+	if out, err := s.enter("kubectl metastore status --kubeconfig=/root/kubeconfig"); err != nil ||
+		!strings.Contains(out, "store in namespace") {
 		s.t.Errorf("the plugin shows no cluster: %v\n%s", err, out)
 	}
 }

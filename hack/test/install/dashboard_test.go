@@ -90,7 +90,8 @@ func TestReleaseDashboardWorksInABrowser(t *testing.T) {
 			t.Fatal("the dashboard does not start")
 		}
 	}
-	if post, foreign := statusOf(http.MethodPost, page), statusOf(http.MethodGet, "other.example.org"); post != http.StatusMethodNotAllowed || foreign != http.StatusForbidden {
+	if post, foreign := statusOf(http.MethodPost, page), statusOf(http.MethodGet,
+		"other.example.org"); post != http.StatusMethodNotAllowed || foreign != http.StatusForbidden {
 		t.Errorf("a POST gets %d, and a foreign name %d; want 405 and 403", post, foreign)
 	}
 	b := openBrowser(t, "http://"+page+"/")
@@ -98,14 +99,17 @@ func TestReleaseDashboardWorksInABrowser(t *testing.T) {
 
 	var members []*exec.Cmd
 	for i, name := range names {
-		members = append(members, r.serve(fmt.Sprint("metastore --data-dir=", i), "", "ETCD_NAME="+name, "ETCD_ELECTION_TIMEOUT=5000", "ETCD_INITIAL_CLUSTER="+strings.Join(initial, ","),
-			"ETCD_LISTEN_CLIENT_URLS=http://"+clients[i], "ETCD_ADVERTISE_CLIENT_URLS=http://"+clients[i], "ETCD_LISTEN_PEER_URLS="+peers[i], "ETCD_INITIAL_ADVERTISE_PEER_URLS="+peers[i]))
+		members = append(members, r.serve(fmt.Sprint("metastore --data-dir=", i), "", "ETCD_NAME="+name,
+			"ETCD_ELECTION_TIMEOUT=5000", "ETCD_INITIAL_CLUSTER="+strings.Join(initial, ","),
+			"ETCD_LISTEN_CLIENT_URLS=http://"+clients[i], "ETCD_ADVERTISE_CLIENT_URLS=http://"+clients[i],
+			"ETCD_LISTEN_PEER_URLS="+peers[i], "ETCD_INITIAL_ADVERTISE_PEER_URLS="+peers[i]))
 	}
 	b.waitForText("h1", "All members are healthy")
 	b.waitForText("#members", `(?s)`+regexp.QuoteMeta(hostileName)+`.*first.*second`)
 	b.waitForText("#members", `(?s)\bleader\b.* of 2.0 GiB`)
 	b.waitForScript(`document.querySelectorAll("main img, main script").length`, `^0$`)
-	b.waitForScript(`getComputedStyle(document.querySelector("table")).borderCollapse`, "^collapse$") // the Content Security Policy allows the style sheet
+	// The Content Security Policy allows the style sheet.
+	b.waitForScript(`getComputedStyle(document.querySelector("table")).borderCollapse`, "^collapse$")
 
 	client, err := clientv3.New(clientv3.Config{Endpoints: clients[1:2], DialTimeout: time.Minute})
 	if err != nil {

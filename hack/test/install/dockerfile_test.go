@@ -109,7 +109,8 @@ func (s *stage) copy(t *testing.T, stages map[string]*stage, args []string) {
 		if source == "/tmp" { // it belongs to the base image
 			continue
 		}
-		if ignored := strings.Fields(readFile(t, ".dockerignore")); from == root && slices.Contains(ignored, strings.Split(source, "/")[0]) {
+		if ignored := strings.Fields(readFile(t, ".dockerignore")); from == root &&
+			slices.Contains(ignored, strings.Split(source, "/")[0]) {
 			t.Fatalf(".dockerignore excludes %s", source)
 		}
 		copyInto(t, filepath.Join(from, source), target)

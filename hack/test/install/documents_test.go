@@ -95,7 +95,8 @@ func TestDocumentedCommandsExist(t *testing.T) {
 				}
 			case "kubectl", "helm", "sed":
 				wantPathsExist(t, b.page, words)
-			case "metastore", "docker", "etcdctl", "echo", "export", "go", "gpgv", "mkdir", "openssl", "sha256sum", "skopeo", "sudo", "zstd":
+			case "metastore", "docker", "etcdctl", "echo", "export", "go", "gpgv", "mkdir", "openssl", "sha256sum",
+				"skopeo", "sudo", "zstd":
 			default:
 				t.Errorf("%s: unknown command %q", b.page, line)
 			}
@@ -232,7 +233,8 @@ func TestEveryAlertHasItsRunbook(t *testing.T) {
 	for _, r := range alerts(t) {
 		want := "https://metastore.io/docs/monitoring.md#" + strings.ToLower(r.Alert)
 		if r.Annotations["runbook_url"] != want || r.Annotations["summary"] == "" {
-			t.Errorf("alert %s: runbook %q, summary %q; want the runbook %s", r.Alert, r.Annotations["runbook_url"], r.Annotations["summary"], want)
+			t.Errorf("alert %s: runbook %q, summary %q; want the runbook %s", r.Alert, r.Annotations["runbook_url"],
+				r.Annotations["summary"], want)
 		}
 		if !slices.Contains(sections, strings.ToLower(r.Alert)) {
 			t.Errorf("docs/monitoring.md has no section about %s", r.Alert)

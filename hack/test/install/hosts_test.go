@@ -158,7 +158,8 @@ func TestHostSampleConfigurations(t *testing.T) {
 		if got := c.into.access(); got != want {
 			t.Errorf("%s has %+v, want %+v", c.file, got, want)
 		}
-		if err := decodeStrict(strings.Replace(text, c.field+":", c.wrong+":", 1), c.into); err == nil || !strings.Contains(err.Error(), c.wrong) {
+		if err := decodeStrict(strings.Replace(text, c.field+":", c.wrong+":", 1), c.into); err == nil ||
+			!strings.Contains(err.Error(), c.wrong) {
 			t.Errorf("%s with the field %s: got %v", c.file, c.wrong, err)
 		}
 	}
@@ -330,7 +331,9 @@ func TestKubeadmAcceptsSample(t *testing.T) {
 	}
 	// Without a version, kubeadm would look up the latest one on the internet.
 	text := hostSample(t, "kubeadm_config.yaml") + "kubernetesVersion: " + string(version)
-	for _, c := range []struct{ text, want string }{{text, "ok"}, {strings.Replace(text, "caFile", "cafile", 1), `unknown field "etcd.external.cafile"`}} {
+	for _, c := range []struct{ text, want string }{
+		{text, "ok"}, {strings.Replace(text, "caFile", "cafile", 1), `unknown field "etcd.external.cafile"`},
+	} {
 		file := filepath.Join(t.TempDir(), "config.yaml")
 		if err := os.WriteFile(file, []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)

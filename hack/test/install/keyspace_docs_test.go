@@ -55,7 +55,8 @@ func TestKeyspaceDocsWorkAsWritten(t *testing.T) {
 	if ran < 15 {
 		t.Errorf("the page has only %d commands", ran)
 	}
-	if got := one.run("etcdctl --endpoints=http://tenant-b.stores.example.org:2379 get greeting || true"); !strings.Contains(got, "certificate") {
+	if got := one.run("etcdctl --endpoints=http://tenant-b.stores.example.org:2379 get greeting || true"); !strings.Contains(got,
+		"certificate") {
 		t.Errorf("a client without a certificate of the keyspace's CA gets %q", got)
 	}
 }

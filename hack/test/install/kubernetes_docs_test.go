@@ -19,7 +19,8 @@ var needPods = regexp.MustCompile(`^kubectl (-n \S+ )?(wait|logs|patch pv) `)
 
 // pagesWithOwnTests lists the pages whose commands other tests run.
 var pagesWithOwnTests = []string{
-	"install/kubernetes.md", "install/uninstall.md", "install/linux.md", "install/packages.md", "install/source.md", "operate/kubectl-plugin.md",
+	"install/kubernetes.md", "install/uninstall.md", "install/linux.md", "install/packages.md", "install/source.md",
+	"operate/kubectl-plugin.md",
 }
 
 // TestKubernetesDocsWorkAsWritten applies each page's manifests and runs its commands in order, against an
@@ -33,7 +34,8 @@ func TestKubernetesDocsWorkAsWritten(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			text := readFile(t, "docs", name)
-			for _, s := range slices.Concat(standaloneSections, keyspaceSections, []section{checkDataDir, upgradeOnLinux, replaceOnLinux, upgradeOperator}) {
+			for _, s := range slices.Concat(standaloneSections, keyspaceSections,
+				[]section{checkDataDir, upgradeOnLinux, replaceOnLinux, upgradeOperator}) {
 				if s.page == name {
 					text = strings.Replace(text, s.text(t), "", 1)
 				}
@@ -88,7 +90,8 @@ func openCluster(t *testing.T, namespace string) *cluster {
 	c.apply(fencedBlocks(readFile(t, "docs", "quickstart.md"), "yaml")[0])
 	// The operator would create these Secrets, but it does not run in this test.
 	for _, name := range []string{"store-client-tls", "blue-keyspace", "kubeadm-keyspace"} {
-		c.run("kubectl create secret generic " + name + " --from-literal=ca.crt=a --from-literal=ca.key=b --from-literal=tls.crt=c --from-literal=tls.key=d")
+		c.run("kubectl create secret generic " + name +
+			" --from-literal=ca.crt=a --from-literal=ca.key=b --from-literal=tls.crt=c --from-literal=tls.key=d")
 	}
 	return c
 }

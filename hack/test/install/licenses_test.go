@@ -42,7 +42,9 @@ func TestReleaseIncludesLicenses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	native := []string{"librocksdb-dev", "libsnappy-dev", "zlib1g-dev", "libbz2-dev", "liblz4-dev", "libzstd-dev", "libstdc++-", "libc6-dev"}
+	native := []string{
+		"librocksdb-dev", "libsnappy-dev", "zlib1g-dev", "libbz2-dev", "liblz4-dev", "libzstd-dev", "libstdc++-", "libc6-dev",
+	}
 	const unpackLayers = ` && for layer in $(grep -oP '"Layers":\["\K[^"]*' manifest.json); do tar -xf "$layer"; done`
 	for name, c := range map[string]struct {
 		unpack, dir, binary string
@@ -52,8 +54,12 @@ func TestReleaseIncludesLicenses(t *testing.T) {
 		"operator image": {`tar -xf "$RELEASE"/metastore-operator-*-image-$ARCH.tar` + unpackLayers, "licenses", "metastore-operator", nil},
 		"Debian package": {`dpkg-deb -x "$RELEASE"/*.deb .`, "usr/share/doc/metastore", "usr/bin/metastore", native},
 		"plugin":         {`tar -xf "$RELEASE"/kubectl-metastore-*.tar.gz`, ".", "kubectl-metastore", nil},
-		"bare server":    {`tar -xf "$RELEASE"/*-licenses.tar.gz && cp "$RELEASE"/metastore-[0-9]*-linux-$ARCH binary`, ".", "binary", native},
-		"bare operator":  {`tar -xf "$RELEASE"/*-licenses.tar.gz && cp "$RELEASE"/metastore-operator-*-linux-$ARCH binary`, ".", "binary", nil},
+		"bare server": {
+			`tar -xf "$RELEASE"/*-licenses.tar.gz && cp "$RELEASE"/metastore-[0-9]*-linux-$ARCH binary`, ".", "binary", native,
+		},
+		"bare operator": {
+			`tar -xf "$RELEASE"/*-licenses.tar.gz && cp "$RELEASE"/metastore-operator-*-linux-$ARCH binary`, ".", "binary", nil,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &terminal{t: t, folder: t.TempDir(), environment: append(os.Environ(), "RELEASE="+release, "ARCH="+runtime.GOARCH)}

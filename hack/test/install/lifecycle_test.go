@@ -48,7 +48,8 @@ func TestInstallDocsWorkAsWritten(t *testing.T) {
 			}
 			backups := p.createBackups()
 			p.run(step{section{uninstall, "Remove everything"}, ""})
-			if err := p.client.Get(t.Context(), client.ObjectKeyFromObject(backups), backups); err != nil || backups.DeletionTimestamp != nil {
+			if err := p.client.Get(t.Context(), client.ObjectKeyFromObject(backups), backups); err != nil ||
+				backups.DeletionTimestamp != nil {
 				t.Errorf("the PVC with the backups is deleted: %v", err)
 			}
 			if p.hasCluster() {
@@ -119,13 +120,17 @@ func (p *page) shell(line string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line)
 	cmd.Dir, cmd.WaitDelay = root, time.Second
 	home := p.t.TempDir()
-	path := filepath.Dir(cachePath(p.t, "kubernetes", "assets", "kubectl")) + ":" + filepath.Dir(cachePath(p.t, "kubernetes", "bin", "helm")) + ":" + os.Getenv("PATH")
-	cmd.Env = append(os.Environ(), "PATH="+path, "KUBECONFIG="+p.kubeconfig, "HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)
+	path := filepath.Dir(cachePath(p.t, "kubernetes", "assets", "kubectl")) + ":" +
+		filepath.Dir(cachePath(p.t, "kubernetes", "bin", "helm")) + ":" + os.Getenv("PATH")
+	cmd.Env = append(os.Environ(), "PATH="+path, "KUBECONFIG="+p.kubeconfig, "HELM_CACHE_HOME="+home,
+		"HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)
 	return cmd.CombinedOutput()
 }
 
 func clusterOfPage() *unstructured.Unstructured {
-	c := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"replicas": int64(1), "storage": map[string]any{"size": "1Gi"}}}}
+	c := &unstructured.Unstructured{
+		Object: map[string]any{"spec": map[string]any{"replicas": int64(1), "storage": map[string]any{"size": "1Gi"}}},
+	}
 	c.SetGroupVersionKind(schema.GroupVersionKind{Group: "metastore.io", Version: "v1alpha1", Kind: "MetaStoreCluster"})
 	c.SetNamespace("apps")
 	c.SetName("store")
@@ -150,7 +155,8 @@ func (p *page) createCluster() {
 // createBackups creates backups with the operator's finalizer in two namespaces, and returns the PVC of one.
 func (p *page) createBackups() *corev1.PersistentVolumeClaim {
 	p.t.Helper()
-	claim := resources.NewDestinationPVC("apps", &v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
+	claim := resources.NewDestinationPVC("apps",
+		&v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
 	p.retryUntilServed(func() error { return p.client.Create(p.t.Context(), claim) })
 	for _, namespace := range []string{"apps", "default"} {
 		b := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{

@@ -121,7 +121,9 @@ var (
 	grouping = regexp.MustCompile(`\b(by|without|on|ignoring)\s*\([^)]*\)`)
 	ranges   = regexp.MustCompile(`\[[^\]]*\]|\boffset\s+\w+`)
 	names    = regexp.MustCompile(`[a-zA-Z_][a-zA-Z0-9_]*`)
-	ofPromQL = []string{"sum", "max", "max_over_time", "min", "count", "rate", "increase", "histogram_quantile", "time", "absent", "and", "or", "unless"}
+	ofPromQL = []string{
+		"sum", "max", "max_over_time", "min", "count", "rate", "increase", "histogram_quantile", "time", "absent", "and", "or", "unless",
+	}
 )
 
 // metricsIn returns the names in an expression that do not belong to PromQL.
@@ -133,7 +135,9 @@ func metricsIn(expression string) []string {
 }
 
 func TestMetricsInAnExpression(t *testing.T) {
-	got := metricsIn(`histogram_quantile(0.99, sum by (pod, le) (rate(a_seconds_bucket{job="x", y!~"b|c"}[5m]))) > 0.5 and time() - b_total offset 1h < 3`)
+	got := metricsIn(
+		`histogram_quantile(0.99, sum by (pod, le) (rate(a_seconds_bucket{job="x", y!~"b|c"}[5m]))) > 0.5 and time() - b_total offset 1h < 3`,
+	)
 	if !slices.Equal(got, []string{"a_seconds_bucket", "b_total"}) {
 		t.Errorf("got %v", got)
 	}

@@ -148,7 +148,8 @@ func checkDebian(s *bareSystem) {
 
 	// An invalid configuration does not cause a restart loop.
 	s.run("echo ETCD_LOG_LEVEL=loud >>/etc/metastore.env")
-	s.want("systemctl restart metastore; systemctl show --property=ExecMainStatus,ActiveState metastore", "ExecMainStatus=2\nActiveState=failed")
+	s.want("systemctl restart metastore; systemctl show --property=ExecMainStatus,ActiveState metastore",
+		"ExecMainStatus=2\nActiveState=failed")
 	s.run("sed -i /loud/d /etc/metastore.env", "systemctl start metastore")
 
 	// A purge stops the member and keeps the data.
@@ -162,11 +163,12 @@ func checkDebian(s *bareSystem) {
 func checkChart(t *testing.T, release string) {
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	defer server.Close()
-	r := &terminal{t: t, folder: release, environment: append(os.Environ(), "HOME="+t.TempDir(), "KUBECONFIG=/dev/null"), replacements: []string{
-		"registry.example.org", server.Listener.Addr().String(),
-		"helm push", cachePath(t, "kubernetes", "bin", "helm") + " push --plain-http",
-		"helm install", cachePath(t, "kubernetes", "bin", "helm") + " template --plain-http",
-	}}
+	r := &terminal{t: t, folder: release,
+		environment: append(os.Environ(), "HOME="+t.TempDir(), "KUBECONFIG=/dev/null"), replacements: []string{
+			"registry.example.org", server.Listener.Addr().String(),
+			"helm push", cachePath(t, "kubernetes", "bin", "helm") + " push --plain-http",
+			"helm install", cachePath(t, "kubernetes", "bin", "helm") + " template --plain-http",
+		}}
 	commands := hostArchCommands(t, "The operator")
 	r.run(commands[1])
 	if out := r.run(commands[2]); !strings.Contains(out, "kind: Deployment") {

@@ -47,7 +47,8 @@ func TestNetworkPolicyAllowsDNS(t *testing.T) {
 	for _, port := range []string{"53", "5353"} {
 		for _, protocol := range []string{"UDP", "TCP"} {
 			if !slices.ContainsFunc(rules, func(rule any) bool {
-				return rule.(map[string]any)["to"] == nil && strings.Contains(fmt.Sprint(rule), fmt.Sprintf("map[port:%s protocol:%s]", port, protocol))
+				return rule.(map[string]any)["to"] == nil &&
+					strings.Contains(fmt.Sprint(rule), fmt.Sprintf("map[port:%s protocol:%s]", port, protocol))
 			}) {
 				t.Errorf("the operator may not reach port %s by %s", port, protocol)
 			}

@@ -23,8 +23,12 @@ func openPlugin(t *testing.T, namespace string) *cluster {
 	startAPI(t)
 	buildBinary(t, plugin)
 	c := openCluster(t, namespace)
-	c.run("kubectl create deployment operator --image=operator && kubectl label deployment operator app.kubernetes.io/name=metastore-operator")
-	c.run(`kubectl patch deployment operator --type=json -p '[{"op":"add","path":"/spec/template/spec/containers/0/args","value":["--namespace=` + namespace + `"]}]'`)
+	c.run(
+		"kubectl create deployment operator --image=operator && kubectl label deployment operator " +
+			"app.kubernetes.io/name=metastore-operator")
+	c.run(
+		`kubectl patch deployment operator --type=json -p '[{"op":"add","path":"/spec/template/spec/containers/0/args","value":["--namespace=` + namespace + `"]}]'`,
+	)
 	c.report("deployment/operator", `{"replicas":1,"readyReplicas":1}`)
 	return c
 }
@@ -57,7 +61,9 @@ func (c *cluster) addBackup(name, of string) {
 	c.t.Helper()
 	c.apply(`{apiVersion: metastore.io/v1alpha1, kind: MetaStoreBackup, metadata: {name: ` + name + `}, spec: {` + of +
 		`, destination: {pvc: {claimName: safe}}, encryption: {secretRef: {name: age}}}}`)
-	c.report("metastorebackup/"+name, `{"manifest":{"format":1,"createdAt":"2026-03-01T00:00:00Z","revision":40,"clusterID":"abc"},"conditions":[`+condition("Complete", "True", "Stored")+`]}`)
+	c.report("metastorebackup/"+name,
+		`{"manifest":{"format":1,"createdAt":"2026-03-01T00:00:00Z","revision":40,"clusterID":"abc"},"conditions":[`+
+			condition("Complete", "True", "Stored")+`]}`)
 }
 
 func TestPluginErrorsGiveAdvice(t *testing.T) {
@@ -66,15 +72,16 @@ func TestPluginErrorsGiveAdvice(t *testing.T) {
 	c.addBackup("part", "keyspaceRef: {name: blue}")
 	c.report("metastorecluster/store", `{"clusterID":"def","conditions":[`+condition("Available", "True", "QuorumServes")+`]}`)
 	for line, want := range map[string]string{
-		"status stor":                              "has no MetaStoreCluster stor; available clusters: store",
-		"status -n kube-public":                    "store -n mistakes",
-		"status a b":                               "usage: kubectl metastore status [CLUSTER]",
-		"status --wide":                            "kubectl metastore status --help to list the flags",
-		"status --kubeconfig=/dev/null":            "set KUBECONFIG, or pass --kubeconfig",
-		"status --context=other":                   "kubectl config get-contexts",
-		"status --as=nobody":                       "ask your Kubernetes administrator for this permission",
-		"ctl member list":                          "must follow --",
-		"ctl -- member list":                       "no member is running; to find out why, run: kubectl metastore status store -n mistakes",
+		"status stor":                   "has no MetaStoreCluster stor; available clusters: store",
+		"status -n kube-public":         "store -n mistakes",
+		"status a b":                    "usage: kubectl metastore status [CLUSTER]",
+		"status --wide":                 "kubectl metastore status --help to list the flags",
+		"status --kubeconfig=/dev/null": "set KUBECONFIG, or pass --kubeconfig",
+		"status --context=other":        "kubectl config get-contexts",
+		"status --as=nobody":            "ask your Kubernetes administrator for this permission",
+		"ctl member list":               "must follow --",
+		"ctl -- member list": "no member is running; to find out why, run: " +
+			"kubectl metastore status store -n mistakes",
 		"logs --member=store-9":                    "must be one of the cluster's pods",
 		"backup --claim-size=1Gi":                  "--claim-size requires --claim",
 		"backup --claim=a --claim-size=lots":       "such as 512Mi",
@@ -97,7 +104,8 @@ func TestPluginErrorsGiveAdvice(t *testing.T) {
 	// The plugin rejects a restore that could not start now, or that would discard data that members
 	// may still have.
 	const restore = "kubectl metastore restore --yes --allow-foreign-cluster --backup=whole"
-	c.report("metastorecluster/store", `{"lostQuorum":{"members":3,"lost":0,"silent":3},"conditions":[`+condition("Available", "False", "QuorumLost")+`]}`)
+	c.report("metastorecluster/store",
+		`{"lostQuorum":{"members":3,"lost":0,"silent":3},"conditions":[`+condition("Available", "False", "QuorumLost")+`]}`)
 	c.want(1, restore, "--backup-first=false")
 	c.want(1, "kubectl metastore recover --yes", "found no surviving member")
 	c.run(`kubectl patch metastorecluster store --type=merge -p '{"spec":{"hibernated":true}}'`)
@@ -117,28 +125,36 @@ func TestPluginCreatesValidResources(t *testing.T) {
 	c := openPlugin(t, "requests")
 	c.want(1, "kubectl metastore backup", "--claim=backups --claim-size=20Gi")
 	c.addBackup("whole", "clusterRef: {name: store}")
-	c.report("metastorecluster/store", `{"clusterID":"abc","revision":3000000040,"conditions":[`+condition("Available", "True", "QuorumServes")+`]}`)
+	c.report("metastorecluster/store",
+		`{"clusterID":"abc","revision":3000000040,"conditions":[`+condition("Available", "True", "QuorumServes")+`]}`)
 
 	// A backup without flags is encrypted like the last one.
-	c.want(1, "kubectl metastore backup --timeout=1s", "the operation continues in the background, see: kubectl describe metastorebackup store-")
+	c.want(1, "kubectl metastore backup --timeout=1s",
+		"the operation continues in the background, see: kubectl describe metastorebackup store-")
 	c.want(0, "kubectl get metastorebackups --output=jsonpath='{..encryption.secretRef.name}'", "age age")
 
 	// After earlier restores, the default revision bump would move revisions backwards.
-	c.want(0, "kubectl metastore restore --backup=whole --wait=false <<<store", "backed up first", "namespace requests in context ", "was requested")
-	c.want(0, "kubectl get metastorerestores --output=jsonpath='{..mode} {..revisionBump} {..preRestoreBackup.pvc.claimName}'", "InPlace 4000000000 safe")
+	c.want(0, "kubectl metastore restore --backup=whole --wait=false <<<store", "backed up first",
+		"namespace requests in context ", "was requested")
+	c.want(0, "kubectl get metastorerestores --output=jsonpath='{..mode} {..revisionBump} {..preRestoreBackup.pvc.claimName}'",
+		"InPlace 4000000000 safe")
 	c.want(1, "kubectl metastore restore --backup=whole --yes", "is still in progress")
 
 	c.run(`kubectl patch metastorecluster store --type=merge -p '{"spec":{"paused":true,"hibernated":true}}'`)
 	c.want(0, "kubectl metastore grow --quota=4Gi --size=20Gi --memory=2Gi", "kubectl metastore resume store -n requests")
 	c.want(0, "kubectl metastore resume --wait=false", "Updated the spec")
-	c.want(0, "kubectl get metastorecluster store --output=jsonpath='{.spec.server.quotaBackendBytes} {.spec.storage.size} {.spec.resources.limits.memory}|{.spec.paused}{.spec.hibernated}|'", "4Gi 20Gi 2Gi||")
+	c.want(0,
+		"kubectl get metastorecluster store --output=jsonpath='{.spec.server.quotaBackendBytes} {.spec.storage.size} "+
+			"{.spec.resources.limits.memory}|{.spec.paused}{.spec.hibernated}|'", "4Gi 20Gi 2Gi||")
 }
 
 // A suggested command targets the same Kubernetes cluster as the status command, even for a user who can view
 // only one namespace.
 func TestPluginSuggestionsKeepKubeContext(t *testing.T) {
 	c := openPlugin(t, "viewed")
-	c.run("kubectl create role viewer --verb=get,list --resource=metastoreclusters.metastore.io && kubectl create rolebinding viewer --role=viewer --user='a viewer'")
+	c.run(
+		"kubectl create role viewer --verb=get,list --resource=metastoreclusters.metastore.io && kubectl create " +
+			"rolebinding viewer --role=viewer --user='a viewer'")
 	c.runUntilDone("kubectl auth can-i list metastoreclusters.metastore.io --as='a viewer'")
 	c.run(`kubectl patch metastorecluster store --type=merge -p '{"spec":{"paused":true}}'`)
 	c.report("metastorecluster/store", `{"observedGeneration":2}`)

@@ -17,7 +17,9 @@ import (
 )
 
 // allOptionalObjectsArgs holds the helm arguments that enable all optional objects.
-var allOptionalObjectsArgs = []string{"--set", "monitoring.monitors=true,monitoring.rules=true,monitoring.dashboard=true,networkPolicy.enabled=true"}
+var allOptionalObjectsArgs = []string{
+	"--set", "monitoring.monitors=true,monitoring.rules=true,monitoring.dashboard=true,networkPolicy.enabled=true",
+}
 
 func TestHelmAndKustomizeRenderSameObjects(t *testing.T) {
 	byKustomize := kustomize(t, "config/default")
@@ -96,12 +98,14 @@ func TestChartArchitectures(t *testing.T) {
 	for set, want := range map[string]string{"replicas=2": "", "architectures={amd64,arm64}": "--architectures=amd64,arm64"} {
 		d := template(t, "metastore", "--set", set).ofKind("Deployment")[0]
 		containers, _, _ := unstructured.NestedSlice(d.Object, "spec", "template", "spec", "containers")
-		if got := fmt.Sprint(containers[0].(map[string]any)["args"]); strings.Contains(got, "--architectures") != (want != "") || !strings.Contains(got, want) {
+		if got := fmt.Sprint(containers[0].(map[string]any)["args"]); strings.Contains(got, "--architectures") != (want != "") ||
+			!strings.Contains(got, want) {
 			t.Errorf("%s: the arguments are %s, want %q", set, got, want)
 		}
 		terms, _, _ := unstructured.NestedSlice(d.Object, "spec", "template", "spec", "affinity", "nodeAffinity",
 			"requiredDuringSchedulingIgnoredDuringExecution", "nodeSelectorTerms")
-		if rule := fmt.Sprint(terms); strings.Contains(rule, "kubernetes.io/arch") != (want != "") || want != "" && !strings.Contains(rule, "[amd64 arm64]") {
+		if rule := fmt.Sprint(terms); strings.Contains(rule, "kubernetes.io/arch") != (want != "") ||
+			want != "" && !strings.Contains(rule, "[amd64 arm64]") {
 			t.Errorf("%s: the operator's nodes are %s", set, rule)
 		}
 	}
@@ -111,9 +115,15 @@ func TestChartImages(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("a", 64)
 	for _, c := range []struct{ set, operator, server string }{
 		{"replicas=2", "metastore.io/metastore-operator:0.3.0", "metastore.io/metastore:0.3.0"},
-		{"image.registry=mirror.test:5000,serverImage.registry=mirror.test:5000", "mirror.test:5000/metastore-operator:0.3.0", "mirror.test:5000/metastore:0.3.0"},
+		{
+			"image.registry=mirror.test:5000,serverImage.registry=mirror.test:5000",
+			"mirror.test:5000/metastore-operator:0.3.0", "mirror.test:5000/metastore:0.3.0",
+		},
 		{"image.registry=,image.repository=a.test/b/c,image.tag=v2", "a.test/b/c:v2", "metastore.io/metastore:0.3.0"},
-		{"image.digest=" + digest + ",serverImage.digest=" + digest + ",serverImage.tag=v3", "metastore.io/metastore-operator@" + digest, "metastore.io/metastore:v3@" + digest},
+		{
+			"image.digest=" + digest + ",serverImage.digest=" + digest + ",serverImage.tag=v3",
+			"metastore.io/metastore-operator@" + digest, "metastore.io/metastore:v3@" + digest,
+		},
 	} {
 		d := template(t, "metastore", "--set", c.set).ofKind("Deployment")[0]
 		containers, _, _ := unstructured.NestedSlice(d.Object, "spec", "template", "spec", "containers")
@@ -175,7 +185,8 @@ func TestNamespacedRBACMatchesClusterRBAC(t *testing.T) {
 
 func TestUserRolesCoverEveryCRD(t *testing.T) {
 	rendered := template(t, "metastore")
-	view, edit := permissions(t, rendered["ClusterRole /metastore-operator-view"]), permissions(t, rendered["ClusterRole /metastore-operator-edit"])
+	view, edit := permissions(t, rendered["ClusterRole /metastore-operator-view"]), permissions(t,
+		rendered["ClusterRole /metastore-operator-edit"])
 	for _, crd := range rendered.ofKind("CustomResourceDefinition") {
 		plural, _, _ := unstructured.NestedString(crd.Object, "spec", "names", "plural")
 		if !slices.Contains(view, permission{"metastore.io", plural, "watch"}) {

@@ -120,7 +120,8 @@ func startAPI(t *testing.T) client.Client {
 		t.Fatal(err)
 	}
 	for _, name := range []string{namespace, "team", "store", "argocd", "flux-system", "vcluster"} {
-		if err := c.Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); client.IgnoreAlreadyExists(err) != nil {
+		if err := c.Create(t.Context(),
+			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}); client.IgnoreAlreadyExists(err) != nil {
 			t.Fatal(err)
 		}
 	}
@@ -147,17 +148,18 @@ func dryRun(ctx context.Context, c client.Client, o *unstructured.Unstructured) 
 func TestAPIServerAcceptsManifests(t *testing.T) {
 	c := startAPI(t)
 	given := map[string]objects{
-		"the chart":                  template(t, "metastore", allOptionalObjectsArgs...),
-		"the chart in one namespace": template(t, "metastore", "--set", "watchNamespace=team,priorityClassName=high,replicas=1,monitoring.monitors=true"),
-		"the chart of a cluster":     template(t, "metastore-cluster", "--set", "spec.replicas=5,labels.a=b,annotations.c=d"),
-		"config/default":             kustomize(t, "config/default"),
-		"config/network-policy":      kustomize(t, "config/network-policy"),
-		"config/monitoring":          kustomize(t, "config/monitoring"),
-		"config/samples":             kustomize(t, "config/samples"),
-		"the example's operator":     kustomize(t, "config/gitops/example/operator"),
-		"the example's clusters":     kustomize(t, "config/gitops/example/clusters"),
-		"the example for Argo CD":    kustomize(t, "config/gitops/example/argocd"),
-		"the example for Flux":       kustomize(t, "config/gitops/example/flux"),
+		"the chart": template(t, "metastore", allOptionalObjectsArgs...),
+		"the chart in one namespace": template(t, "metastore", "--set",
+			"watchNamespace=team,priorityClassName=high,replicas=1,monitoring.monitors=true"),
+		"the chart of a cluster":  template(t, "metastore-cluster", "--set", "spec.replicas=5,labels.a=b,annotations.c=d"),
+		"config/default":          kustomize(t, "config/default"),
+		"config/network-policy":   kustomize(t, "config/network-policy"),
+		"config/monitoring":       kustomize(t, "config/monitoring"),
+		"config/samples":          kustomize(t, "config/samples"),
+		"the example's operator":  kustomize(t, "config/gitops/example/operator"),
+		"the example's clusters":  kustomize(t, "config/gitops/example/clusters"),
+		"the example for Argo CD": kustomize(t, "config/gitops/example/argocd"),
+		"the example for Flux":    kustomize(t, "config/gitops/example/flux"),
 	}
 	for _, name := range []string{"kamaji.yaml", "kamaji_datastore.yaml", "vcluster.yaml", "kubeadm.yaml", "k3s.yaml", "nodes.yaml"} {
 		given[name] = parse(t, hostSample(t, name))

@@ -44,12 +44,14 @@ func openTerminal(t *testing.T) *terminal {
 		replacements: []string{"rocksdb", engines[len(engines)-1]},
 		// On a busy machine, checking a password can take seconds.
 		environment: append(os.Environ(), "PATH="+filepath.Dir(server)+":"+bin+":"+os.Getenv("PATH"),
-			"ETCDCTL_DIAL_TIMEOUT=1m", "ETCDCTL_COMMAND_TIMEOUT=1m", "KUBERNETES_SERVICE_HOST="), // never use the Kubernetes cluster that the tests may be running in
+			// Never use the Kubernetes cluster that the tests may be running in.
+			"ETCDCTL_DIAL_TIMEOUT=1m", "ETCDCTL_COMMAND_TIMEOUT=1m", "KUBERNETES_SERVICE_HOST="),
 	}
 }
 
 func (r *terminal) command(line string) *exec.Cmd {
-	words := append(append([]string{}, r.commandPrefix...), "bash", "-c", "set -o pipefail; "+strings.NewReplacer(r.replacements...).Replace(line))
+	words := append(append([]string{}, r.commandPrefix...), "bash", "-c",
+		"set -o pipefail; "+strings.NewReplacer(r.replacements...).Replace(line))
 	cmd := exec.CommandContext(r.t.Context(), words[0], words[1:]...)
 	cmd.Dir, cmd.Env = r.folder, r.environment
 	return cmd
@@ -131,7 +133,8 @@ func stop(cmd *exec.Cmd) {
 // documentation assumes.
 func (r *terminal) useEndpoint(address string) {
 	r.replacements = append(r.replacements, "127.0.0.1:2379", address,
-		"metastore upgrade ", "metastore upgrade --endpoints=http://"+address+" ", "metastore keyspace ", "metastore keyspace --endpoints=http://"+address+" ",
+		"metastore upgrade ", "metastore upgrade --endpoints=http://"+address+" ", "metastore keyspace ",
+		"metastore keyspace --endpoints=http://"+address+" ",
 		"metastore group ", "metastore group --endpoints=http://"+address+" ")
 	r.environment = append(r.environment, "ETCDCTL_ENDPOINTS="+address)
 }

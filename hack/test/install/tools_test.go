@@ -58,7 +58,8 @@ func helm(t *testing.T, arguments ...string) (string, error) {
 // template renders a chart with the release name "metastore".
 func template(t *testing.T, chart string, arguments ...string) objects {
 	t.Helper()
-	out, err := helm(t, append([]string{"template", "metastore", filepath.Join(root, "charts", chart), "--namespace", namespace}, arguments...)...)
+	out, err := helm(t,
+		append([]string{"template", "metastore", filepath.Join(root, "charts", chart), "--namespace", namespace}, arguments...)...)
 	if err != nil {
 		t.Fatalf("helm template %s %v: %v\n%s", chart, arguments, err, out)
 	}

@@ -40,7 +40,8 @@ func run(ctx context.Context, server, engine string, clients []string) (err erro
 	client := freeport.On("127.0.0.1")
 	member := exec.CommandContext(ctx, server, "--data-dir="+dir+"/data", "--storage-engine="+engine, "--log-level=error",
 		"--listen-client-urls=http://"+client, "--advertise-client-urls=http://"+client,
-		"--listen-peer-urls=http://127.0.0.1:0", "--initial-advertise-peer-urls=http://127.0.0.1:0", "--initial-cluster=default=http://127.0.0.1:0")
+		"--listen-peer-urls=http://127.0.0.1:0", "--initial-advertise-peer-urls=http://127.0.0.1:0",
+		"--initial-cluster=default=http://127.0.0.1:0")
 	member.Stderr = os.Stderr
 	if err := member.Start(); err != nil {
 		return err

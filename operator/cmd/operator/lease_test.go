@@ -38,7 +38,9 @@ func TestAnUpgradedOperatorWaitsForTheOneThatItReplaces(t *testing.T) {
 		lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds = &c.holder, new(int32(15))
 		lease.Spec.RenewTime = &metav1.MicroTime{Time: now.Add(-c.renewed)}
 		client := fake.NewClientset(lease)
-		l := customLeaseLock{Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: func() time.Time { return now }}
+		l := customLeaseLock{
+			Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: func() time.Time { return now },
+		}
 		if _, _, err := l.Get(t.Context()); (err == nil) != c.free {
 			t.Errorf("%s: %v", c.name, err)
 		}

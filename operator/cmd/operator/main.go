@@ -78,8 +78,9 @@ func newCommand() *cobra.Command {
 	f.StringVar(&o.probeAddr, "health-probe-bind-address", ":8081", "Address on which to serve /healthz and /readyz.")
 	f.StringVar(&o.watchNamespace, "namespace", "", "Namespace to watch (default: all namespaces).")
 	f.StringVar(&o.serverImage, "server-image", resources.DefaultServerImage, "Server image for clusters whose spec does not set one.")
-	f.StringSliceVar(&o.imageArchitectures, "architectures", nil, "Comma-separated list of the architectures that the server image supports: amd64, arm64. "+
-		"Members run only on such nodes (default: the operator's own architecture).")
+	f.StringSliceVar(&o.imageArchitectures, "architectures", nil,
+		"Comma-separated list of the architectures that the server image supports: amd64, arm64. "+
+			"Members run only on such nodes (default: the operator's own architecture).")
 	f.StringVar(&o.clusterDomain, "cluster-domain", "", "DNS domain of the Kubernetes cluster, used in certificates (default: "+
 		"detected from the operator's pod).")
 	f.IntVar(&o.maxConcurrentReconciles, "concurrency", 4, "Maximum number of concurrent reconciles per controller.")
@@ -192,7 +193,8 @@ func setupControllers(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy
 	}
 	restores := &controller.RestoreReconciler{
 		Client: mgr.GetClient(), APIReader: mgr.GetAPIReader(), EventRecorder: mgr.GetEventRecorder("metastore-operator"),
-		DefaultServerImage: o.serverImage, UIDPolicy: uidPolicy, ImageArchitectures: o.imageArchitectures, Timeouts: restore.DefaultTimeouts(), RequeueIntervals: controller.DefaultRequeueIntervals(), Now: time.Now,
+		DefaultServerImage: o.serverImage, UIDPolicy: uidPolicy, ImageArchitectures: o.imageArchitectures,
+		Timeouts: restore.DefaultTimeouts(), RequeueIntervals: controller.DefaultRequeueIntervals(), Now: time.Now,
 		MaxConcurrentReconciles: o.maxConcurrentReconciles,
 		ResolveMemberConnection: r.ResolveMemberConnection,
 		NewRestoreRecordsClient: func(c member.Credentials) member.RestoreRecorder { return members.WithCredentials(c) },
@@ -208,9 +210,11 @@ func setupControllers(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy
 		return fmt.Errorf("set up the restore controller: %w", err)
 	}
 	keyspaces := &controller.KeyspaceReconciler{
-		Client: mgr.GetClient(), APIReader: mgr.GetAPIReader(), EventRecorder: mgr.GetEventRecorder("metastore-operator"), ResolveMemberConnection: r.ResolveMemberConnection,
+		Client: mgr.GetClient(), APIReader: mgr.GetAPIReader(),
+		EventRecorder: mgr.GetEventRecorder("metastore-operator"), ResolveMemberConnection: r.ResolveMemberConnection,
 		NewKeyspaceClient:    func(c member.Credentials) member.KeyspaceAdmin { return members.WithCredentials(c) },
-		CertificateLifetimes: pki.DefaultLifetimes(), WatchNamespace: o.watchNamespace, RequeueIntervals: controller.KeyspaceRequeueIntervals(), Now: time.Now, MaxConcurrentReconciles: o.maxConcurrentReconciles,
+		CertificateLifetimes: pki.DefaultLifetimes(), WatchNamespace: o.watchNamespace,
+		RequeueIntervals: controller.KeyspaceRequeueIntervals(), Now: time.Now, MaxConcurrentReconciles: o.maxConcurrentReconciles,
 	}
 	if err := keyspaces.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the keyspace controller: %w", err)

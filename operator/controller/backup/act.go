@@ -38,7 +38,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup
 	}
 	if err != nil {
 		if !kube.IsStaleReadError(err) {
-			r.EventRecorder.Eventf(o.backup, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.backup, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed,
+				string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
@@ -72,7 +73,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 			return err
 		}
 		remainingSeconds := int64(o.plannerState.CreatedAt.Add(o.plannerState.ActiveDeadline).Sub(o.plannerState.Now) / time.Second)
-		job := resources.NewBackupJob(b, o.cluster, o.jobImage, r.UIDPolicy, resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.memberConnection, max(1, remainingSeconds))
+		job := resources.NewBackupJob(b, o.cluster, o.jobImage, r.UIDPolicy,
+			resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.memberConnection, max(1, remainingSeconds))
 		// Annotate only the backup's first Job with the members' applied index. A retry may reuse the data
 		// that the first Job wrote, which a newer index would not describe.
 		if b.Status.StartedAt == nil && o.cluster != nil {
@@ -84,7 +86,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 		o.backupJob = job
 		return nil
 	case backup.StartArtifactDeleteJob:
-		return r.createJob(ctx, resources.NewBackupDeletionJob(b, o.cluster, o.jobImage, r.UIDPolicy, resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.plannerState.MayHavePartialOutput))
+		return r.createJob(ctx, resources.NewBackupDeletionJob(b, o.cluster, o.jobImage, r.UIDPolicy,
+			resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.plannerState.MayHavePartialOutput))
 	case backup.RemoveBackupJob:
 		return kube.DeleteIfUIDMatches(ctx, r.Client, o.backupJob, client.PropagationPolicy(metav1.DeletePropagationForeground))
 	case backup.DeleteBackup:

@@ -63,7 +63,8 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 		}
 		w.NeededByRestore = used[b.Name]
 	}
-	w.MayHavePartialOutput = w.Outcome != backup.OutcomeComplete && w.BackupJob == nil && b.Status.StartedAt != nil && resources.HasUniqueArtifactPath(b)
+	w.MayHavePartialOutput = w.Outcome != backup.OutcomeComplete && w.BackupJob == nil && b.Status.StartedAt != nil &&
+		resources.HasUniqueArtifactPath(b)
 	starting := w.BackupJob == nil && w.Outcome == "" && !w.Deleting
 	if !starting && !(w.Deleting && w.HasFinalizer) {
 		return o, nil
@@ -107,7 +108,9 @@ func (r *Reconciler) observeDestinationPVC(ctx context.Context, o *observedBacku
 }
 
 func (r *Reconciler) newBackupPodQuery(o *observedBackup) inputs.BackupPodInputsRequest {
-	return inputs.BackupPodInputsRequest{CachedReader: r.Client, APIReader: r.APIReader, Owner: o.backup, Spec: &o.backup.Spec, SpecFieldPath: "spec", Cluster: o.cluster}
+	return inputs.BackupPodInputsRequest{
+		CachedReader: r.Client, APIReader: r.APIReader, Owner: o.backup, Spec: &o.backup.Spec, SpecFieldPath: "spec", Cluster: o.cluster,
+	}
 }
 
 // observeOtherBackups determines whether it is safe to delete the stored data of a deleted backup. It finds
@@ -123,7 +126,8 @@ func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup)
 	if m == nil {
 		return nil
 	}
-	o.plannerState.MayBelongToOtherCluster = !resources.HasUniqueArtifactPath(o.backup) && (o.cluster == nil || o.cluster.Status.ClusterID != m.ClusterID)
+	o.plannerState.MayBelongToOtherCluster = !resources.HasUniqueArtifactPath(o.backup) &&
+		(o.cluster == nil || o.cluster.Status.ClusterID != m.ClusterID)
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.APIReader.List(ctx, list, client.InNamespace(o.backup.Namespace)); err != nil {
 		return fmt.Errorf("list backups: %w", err)
@@ -164,7 +168,8 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observedBackup) error {
 	// A parse error is ignored, because Jobs created by older operators lack the applied-index annotation.
 	if o.backupJob != nil {
 		o.plannerState.AppliedIndexAtStart, _ = strconv.ParseInt(o.backupJob.Annotations[annotationAppliedIndex], 10, 64)
-		o.plannerState.HasUniqueArtifactPath = resources.HasUniqueArtifactPath(o.backup) && resources.ArtifactPathFromJob(o.backupJob) == resources.BackupArtifactPath(o.backup)
+		o.plannerState.HasUniqueArtifactPath = resources.HasUniqueArtifactPath(o.backup) &&
+			resources.ArtifactPathFromJob(o.backupJob) == resources.BackupArtifactPath(o.backup)
 	}
 	o.plannerState.ArtifactDeleteJob, err = r.observeJobState(ctx, o.artifactDeleteJob)
 	return err

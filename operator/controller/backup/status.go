@@ -91,7 +91,8 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 func (r *Reconciler) reportStatusChange(o *observedBackup, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	if d.Action == backup.NoAction && after != nil && (before == nil || before.Reason != after.Reason) && after.Reason != v1alpha1.ReasonBackupRunning {
+	if d.Action == backup.NoAction && after != nil && (before == nil || before.Reason != after.Reason) &&
+		after.Reason != v1alpha1.ReasonBackupRunning {
 		r.EventRecorder.Eventf(updated, nil, eventType(d.EmitWarningEvent), after.Reason, "Backup", "%s", after.Message)
 	}
 	if d.Outcome != "" {

@@ -27,7 +27,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedCluste
 	o.recordStepMetrics(d, err)
 	if err != nil {
 		if !isTransientError(err) {
-			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Step.Action), "%s: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed,
+				string(d.Step.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Step, err)
 	}
@@ -60,7 +61,8 @@ func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan
 		return r.createBackup(ctx, o, s.ObjectName)
 	case plan.RemoveRecoveryApproval:
 		return r.removeQuorumRecoveryApproval(ctx, o)
-	case plan.ExpandPVC, plan.RecordMemberIDOnPVC, plan.DeletePVC, plan.StartQuorumRecovery, plan.EndQuorumRecovery, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.ProtectPVCFromPruning,
+	case plan.ExpandPVC, plan.RecordMemberIDOnPVC, plan.DeletePVC, plan.StartQuorumRecovery, plan.EndQuorumRecovery,
+		plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.ProtectPVCFromPruning,
 		plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.MarkVolumeExpansionFailed:
 		return r.executePVCStep(ctx, o, s)
 	}
@@ -96,7 +98,9 @@ func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, r
 
 // serverSideApplyObject writes an object with server-side apply, and counts the write. If another client keeps
 // undoing the change, the operator uses that count to back off.
-func (r *Reconciler) serverSideApplyObject(ctx context.Context, o *observedCluster, name string, desired client.Object, version string) error {
+func (r *Reconciler) serverSideApplyObject(
+	ctx context.Context, o *observedCluster, name string, desired client.Object, version string,
+) error {
 	if err := kube.ServerSideApply(ctx, r.Client, r.APIReader, desired, version); err != nil {
 		return err
 	}
@@ -127,7 +131,8 @@ func (r *Reconciler) executeMemberStep(ctx context.Context, o *observedCluster, 
 	case plan.DefragmentMember:
 		return o.memberClient.Defragment(ctx, o.clientURL(s.PodOrdinal))
 	case plan.DisarmAlarm:
-		return o.memberClient.DisarmAlarm(ctx, o.voterEndpoints(), member.Alarm{Type: string(s.Alarm.Type), MemberID: member.ID(s.Alarm.MemberID)})
+		return o.memberClient.DisarmAlarm(ctx, o.voterEndpoints(),
+			member.Alarm{Type: string(s.Alarm.Type), MemberID: member.ID(s.Alarm.MemberID)})
 	case plan.MoveLeader:
 		for _, m := range o.plannerState.Members {
 			if m.IsLeader {

@@ -18,7 +18,8 @@ func (o *observedCluster) needsAdminCA() bool {
 // members can be configured to use it. It also returns true if the pod template already uses that CA, so that
 // a damaged Secret does not change the template and restart the members.
 func (o *observedCluster) adminCAMounted() bool {
-	return !o.tls.mountedCertsByRole[resources.RoleAdmin].IsEmpty() || o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
+	return !o.tls.mountedCertsByRole[resources.RoleAdmin].IsEmpty() ||
+		o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
 }
 
 // adminCAEnforced reports whether every member pod is configured with the admin CA, and so lets only

@@ -18,7 +18,8 @@ func TestOperatorClientCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	issue := func(lifetime time.Duration) pki.KeyPair {
-		p, err := pki.IssueCertificate(ca, pki.CertRequest{CommonName: "x", Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, lifetime, now)
+		p, err := pki.IssueCertificate(ca,
+			pki.CertRequest{CommonName: "x", Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, lifetime, now)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +37,10 @@ func TestOperatorClientCertificates(t *testing.T) {
 		"a key of another":       {pki.KeyPair{CABundle: good.CABundle, Cert: good.Cert, Key: other.Key}, 1},
 		"an expired certificate": {issue(time.Hour), 1},
 	} {
-		facts := tlsState{extraTrustedCAs: ca.Cert, operatorClientCert: good, mountedCertsByRole: map[resources.CertRole]pki.DeployedKeyPair{resources.RoleAdmin: {KeyPair: c.admin}}}
+		facts := tlsState{
+			extraTrustedCAs: ca.Cert, operatorClientCert: good,
+			mountedCertsByRole: map[resources.CertRole]pki.DeployedKeyPair{resources.RoleAdmin: {KeyPair: c.admin}},
+		}
 		config, err := facts.clientTLSConfig(now.Add(2 * time.Hour))
 		if err != nil || len(config.Certificates) != c.want {
 			t.Errorf("%s: got %+v, %v, want %d certificates", name, config, err, c.want)

@@ -56,7 +56,8 @@ func (r *Reconciler) observeAuth(ctx context.Context, o *observedCluster) error 
 	}
 	var actualName string
 	var err error
-	if a.rootPasswordSecret, actualName, err = r.getManagedSecret(ctx, o, resources.RootPasswordSecretName(c.Name), &a.firstProblemRecorder); err != nil {
+	if a.rootPasswordSecret, actualName, err = r.getManagedSecret(ctx, o, resources.RootPasswordSecretName(c.Name),
+		&a.firstProblemRecorder); err != nil {
 		return err
 	}
 	a.secretNameConflict = actualName == ""
@@ -124,17 +125,20 @@ func (r *Reconciler) syncRootPasswordSecret(o *observedCluster) {
 			data[key] = []byte(text)
 		}
 	}
-	o.queueSecretForApply(r.newResourceBuilder(o).Secret(resources.RootPasswordSecretName(o.cluster.Name), corev1.SecretTypeOpaque, data, secretResourceVersion(a.rootPasswordSecret)))
+	o.queueSecretForApply(r.newResourceBuilder(o).Secret(resources.RootPasswordSecretName(o.cluster.Name),
+		corev1.SecretTypeOpaque, data, secretResourceVersion(a.rootPasswordSecret)))
 }
 
 // toPlannerAuth converts the observed authentication state to the planner's input.
 func (o *observedCluster) toPlannerAuth() plan.AuthState {
 	a, members := &o.auth, o.memberResponses.Auth
 	out := plan.AuthState{
-		EnabledInSpec: o.cluster.Spec.Auth != nil, PasswordAvailable: a.desiredPassword != "" && !a.secretNameConflict, EnabledByOperator: a.storedRootPassword() != "",
-		StatusKnown: members.IsKnown, Enabled: members.Enabled,
-		PasswordAccepted: members.AcceptedRootPassword != "", PasswordUpToDate: members.AcceptedRootPassword != "" && members.AcceptedRootPassword == a.desiredPassword,
-		ProblemReason: v1alpha1.ReasonCredentialsMissing, ProblemMessage: a.problemMessage,
+		EnabledInSpec: o.cluster.Spec.Auth != nil, PasswordAvailable: a.desiredPassword != "" && !a.secretNameConflict,
+		EnabledByOperator: a.storedRootPassword() != "",
+		StatusKnown:       members.IsKnown, Enabled: members.Enabled,
+		PasswordAccepted: members.AcceptedRootPassword != "",
+		PasswordUpToDate: members.AcceptedRootPassword != "" && members.AcceptedRootPassword == a.desiredPassword,
+		ProblemReason:    v1alpha1.ReasonCredentialsMissing, ProblemMessage: a.problemMessage,
 	}
 	if members.Enabled && !out.PasswordAccepted {
 		out.ProblemReason, out.ProblemMessage = v1alpha1.ReasonCredentialsRefused, o.authFailureMessage()
@@ -145,7 +149,8 @@ func (o *observedCluster) toPlannerAuth() plan.AuthState {
 // authFailureMessage explains why the members reject the operator's credentials and how to fix that.
 func (o *observedCluster) authFailureMessage() string {
 	if o.cluster.Spec.Auth == nil {
-		return "authentication is enabled, but the operator has no root password; set spec.auth.rootCredentialsSecretRef to a Secret that contains it"
+		return "authentication is enabled, but the operator has no root password; " +
+			"set spec.auth.rootCredentialsSecretRef to a Secret that contains it"
 	}
 	name := o.cluster.Spec.Auth.RootCredentialsSecretRef.Name
 	if o.auth.desiredPassword == "" {
@@ -182,9 +187,11 @@ func (o *observedCluster) authReadyCondition() (c metav1.Condition, ok bool) {
 	case a.ProblemMessage != "":
 		return kube.FalseCondition(a.ProblemReason, a.ProblemMessage), true
 	case !a.StatusKnown:
-		return kube.UnknownCondition(v1alpha1.ReasonMembersUnreachable, "cannot determine whether authentication is enabled without quorum"), true
+		return kube.UnknownCondition(v1alpha1.ReasonMembersUnreachable,
+			"cannot determine whether authentication is enabled without quorum"), true
 	case a.EnabledInSpec != a.Enabled:
-		return kube.FalseCondition(v1alpha1.ReasonAuthDiffers, fmt.Sprintf("authentication does not match the spec yet (enabled: %t)", a.Enabled)), true
+		return kube.FalseCondition(v1alpha1.ReasonAuthDiffers,
+			fmt.Sprintf("authentication does not match the spec yet (enabled: %t)", a.Enabled)), true
 	case a.EnabledInSpec && !a.PasswordUpToDate:
 		return kube.FalseCondition(v1alpha1.ReasonPasswordDiffers, "the root password does not match the Secret yet"), true
 	case !a.EnabledInSpec:

@@ -63,7 +63,8 @@ func (o *observedCluster) fillBackupState() {
 		w.FinalBackup = o.finalBackup()
 	}
 	if u := c.Spec.Update; u != nil && u.PreUpdateBackup != nil && o.isImageChanging() {
-		w.PreUpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID, generationFromImageAnnotation(o.statefulSet.Annotations)), backupPurposePreUpdate)
+		w.PreUpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID,
+			generationFromImageAnnotation(o.statefulSet.Annotations)), backupPurposePreUpdate)
 	}
 }
 
@@ -86,7 +87,8 @@ func (o *observedCluster) finalBackup() *plan.RequiredBackup {
 	newest := o.findBackup(name, backupPurposeDeletion)
 	for n := 2; n <= maxFinalBackupAttempts; n++ {
 		next := o.findBackup(fmt.Sprintf("%s-%d", name, n), backupPurposeDeletion)
-		needsAnother := !newest.HasAllWrites() && (n <= maxFinalBackupAttemptsWithoutDelay || !o.plannerState.Now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
+		needsAnother := !newest.HasAllWrites() &&
+			(n <= maxFinalBackupAttemptsWithoutDelay || !o.plannerState.Now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
 		if next.State != plan.BackupMissing || needsAnother {
 			newest, next.IsLastAttempt = next, n == maxFinalBackupAttempts
 		}
@@ -148,7 +150,8 @@ func (o *observedCluster) findBackup(name, purpose string) *plan.RequiredBackup 
 			if m := b.Status.Manifest; m != nil {
 				out.MissingRevisionCount = max(0, o.highestKnownRevision()-m.Revision)
 			}
-			out.MayMissKeyspaceOrAuthWrites = o.plannerState.MembershipKnown && b.Annotations[annotationWriteFingerprint] != o.memberResponses.WriteFingerprint()
+			out.MayMissKeyspaceOrAuthWrites = o.plannerState.MembershipKnown &&
+				b.Annotations[annotationWriteFingerprint] != o.memberResponses.WriteFingerprint()
 			if at := b.Status.CompletedAt; at != nil {
 				out.CompletedAt = at.Time
 			}
@@ -185,7 +188,8 @@ func (r *Reconciler) createBackup(ctx context.Context, o *observedCluster, name 
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.cluster.Namespace, Name: name,
-			Labels: map[string]string{v1alpha1.LabelPurpose: purpose}, Annotations: map[string]string{annotationWriteFingerprint: o.memberResponses.WriteFingerprint()},
+			Labels:      map[string]string{v1alpha1.LabelPurpose: purpose},
+			Annotations: map[string]string{annotationWriteFingerprint: o.memberResponses.WriteFingerprint()},
 		},
 		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: o.cluster.Name}, BackupSettings: *settings.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))
@@ -222,7 +226,8 @@ func (o *observedCluster) lastBackupStatus() *v1alpha1.LastBackupStatus {
 	for i := range o.backups {
 		b := &o.backups[i]
 		at, m := b.Status.CompletedAt, b.Status.Manifest
-		if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) || at == nil || m == nil || at.After(o.now) || last != nil && !last.CompletedAt.Before(at) {
+		if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) || at == nil || m == nil ||
+			at.After(o.now) || last != nil && !last.CompletedAt.Before(at) {
 			continue
 		}
 		last = &v1alpha1.LastBackupStatus{
@@ -240,7 +245,8 @@ func (o *observedCluster) backupCurrentCondition() (c metav1.Condition, ok bool)
 		current, hasResult, err := schedule.ComputeBackupCurrentCondition(s, o.backups, o.now)
 		switch {
 		case err != nil:
-			return kube.FalseCondition(v1alpha1.ReasonScheduleInvalid, fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
+			return kube.FalseCondition(v1alpha1.ReasonScheduleInvalid,
+				fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
 		case hasResult && current.Status != metav1.ConditionTrue:
 			return current, true
 		case hasResult:

@@ -17,7 +17,11 @@ import (
 func TestFinalBackupHasAllWrites(t *testing.T) {
 	ends := metav1.NewTime(time.Unix(1000, 0))
 	made := func(suffix string, revision int64) v1alpha1.MetaStoreBackup {
-		b := v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Name: "x-final-1000" + suffix, Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}}}
+		b := v1alpha1.MetaStoreBackup{
+			ObjectMeta: metav1.ObjectMeta{
+				Name: "x-final-1000" + suffix, Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion},
+			},
+		}
 		b.Status.Manifest = &v1alpha1.BackupManifest{Revision: revision}
 		b.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionComplete, Status: metav1.ConditionTrue}}
 		return b
@@ -37,11 +41,16 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		{"all writes", true, 7, 7, []v1alpha1.MetaStoreBackup{made("", 7)}, "x-final-1000 Complete 0"},
 		{"writes since then", true, 8, 7, []v1alpha1.MetaStoreBackup{made("", 7)}, "x-final-1000-2  0"},
 		{"all writes in the second", true, 8, 7, []v1alpha1.MetaStoreBackup{made("", 7), made("-2", 8)}, "x-final-1000-2 Complete 0"},
-		{"writes without end", true, 12, 7, []v1alpha1.MetaStoreBackup{made("", 7), made("-2", 8), made("-3", 9)}, "x-final-1000-3 Complete 3"},
+		{
+			"writes without end", true, 12, 7, []v1alpha1.MetaStoreBackup{made("", 7), made("-2", 8), made("-3", 9)},
+			"x-final-1000-3 Complete 3",
+		},
 		{"writes after the last of many", true, 12, 7, many, "x-final-1000-12 Complete 4, the last"},
 		{"only a member answers that is behind", false, 7, 8, []v1alpha1.MetaStoreBackup{made("", 7)}, "x-final-1000-2  0"},
 	} {
-		o := &observedCluster{cluster: testCluster(), backups: c.backups, plannerState: plan.State{MembershipKnown: c.known, HighestRevision: c.answered}}
+		o := &observedCluster{
+			cluster: testCluster(), backups: c.backups, plannerState: plan.State{MembershipKnown: c.known, HighestRevision: c.answered},
+		}
 		o.cluster.DeletionTimestamp, o.cluster.Status.Revision = &ends, c.recorded
 		b := o.finalBackup()
 		got := fmt.Sprintf("%s %s %d", b.Name, b.State, b.MissingRevisionCount)
@@ -53,7 +62,9 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		}
 		// Repeat the test with writes to a non-default keyspace, such that no backup ever contains all
 		// writes.
-		o.memberResponses = member.ClusterView{StatusByEndpoint: map[string]member.Status{"a": {WriteFingerprint: "a"}, "b": {WriteFingerprint: "b"}}}
+		o.memberResponses = member.ClusterView{
+			StatusByEndpoint: map[string]member.Status{"a": {WriteFingerprint: "a"}, "b": {WriteFingerprint: "b"}},
+		}
 		if b := o.finalBackup(); c.known && b.State == plan.BackupComplete && b.HasAllWrites() {
 			t.Errorf("%s: %s has all writes, but other keyspaces have changed", c.name, b.Name)
 		}

@@ -23,26 +23,35 @@ const operatorCertificateName = "operator"
 // certManagerSecretForPort returns the Secret that cert-manager has issued for the members' client or peer
 // port, or nil if there is none yet. If the Certificate resource is missing or out of date, it is queued to
 // be applied.
-func (r *Reconciler) certManagerSecretForPort(ctx context.Context, o *observedCluster, e resources.CertRole, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
+func (r *Reconciler) certManagerSecretForPort(
+	ctx context.Context, o *observedCluster, e resources.CertRole, source *v1alpha1.CertManagerSource,
+) (*corev1.Secret, error) {
 	commonName, usage := o.certSubjectAndKeyUsages(e)
-	return r.ensureCertManagerCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(string(e), commonName, r.certificateDNSNames(o, e),
-		slices.Contains(usage, x509.ExtKeyUsageServerAuth), slices.Contains(usage, x509.ExtKeyUsageClientAuth), source.IssuerRef))
+	return r.ensureCertManagerCertificate(ctx, o,
+		r.newResourceBuilder(o).CertManagerCertificate(string(e), commonName, r.certificateDNSNames(o, e),
+			slices.Contains(usage, x509.ExtKeyUsageServerAuth), slices.Contains(usage, x509.ExtKeyUsageClientAuth), source.IssuerRef))
 }
 
 // certManagerOperatorSecret returns the Secret that cert-manager has issued for the operator's client
 // certificate, or nil if there is none yet. If the Certificate resource is missing or out of date, it is
 // queued to be applied.
-func (r *Reconciler) certManagerOperatorSecret(ctx context.Context, o *observedCluster, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
-	return r.ensureCertManagerCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(operatorCertificateName, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
+func (r *Reconciler) certManagerOperatorSecret(
+	ctx context.Context, o *observedCluster, source *v1alpha1.CertManagerSource,
+) (*corev1.Secret, error) {
+	return r.ensureCertManagerCertificate(ctx, o, r.newResourceBuilder(o).
+		CertManagerCertificate(operatorCertificateName, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
 }
 
-func (r *Reconciler) ensureCertManagerCertificate(ctx context.Context, o *observedCluster, desired *unstructured.Unstructured) (*corev1.Secret, error) {
+func (r *Reconciler) ensureCertManagerCertificate(
+	ctx context.Context, o *observedCluster, desired *unstructured.Unstructured,
+) (*corev1.Secret, error) {
 	live := &unstructured.Unstructured{}
 	live.SetGroupVersionKind(resources.CertManagerCertificateGVK)
 	err := r.APIReader.Get(ctx, client.ObjectKeyFromObject(desired), live)
 	switch {
 	case meta.IsNoMatchError(err):
-		o.tls.reportProblem("spec.tls uses certManager as a source, but the kind %s is not installed; install cert-manager, or choose another source", resources.CertManagerCertificateGVK.GroupKind())
+		o.tls.reportProblem("spec.tls uses certManager as a source, but the kind %s is not installed; "+
+			"install cert-manager, or choose another source", resources.CertManagerCertificateGVK.GroupKind())
 		return nil, nil
 	case client.IgnoreNotFound(err) != nil:
 		return nil, fmt.Errorf("get Certificate %s: %w", desired.GetName(), err)
@@ -63,7 +72,8 @@ func (r *Reconciler) ensureCertManagerCertificate(ctx context.Context, o *observ
 		if o.tls.problemMessage == "" && !failed {
 			o.tls.certIssuanceDeadline = live.GetCreationTimestamp().Add(r.PlannerLimits.ObjectCreateDeleteTimeout)
 		}
-		o.tls.reportProblem("cert-manager has not issued Secret %s yet; Certificate %s reports: %s", desired.GetName(), desired.GetName(), certMessage)
+		o.tls.reportProblem("cert-manager has not issued Secret %s yet; Certificate %s reports: %s", desired.GetName(),
+			desired.GetName(), certMessage)
 	}
 	return s, err
 }

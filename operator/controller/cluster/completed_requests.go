@@ -114,7 +114,8 @@ func RecordKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRes
 // cluster's other PVCs to the given PVC. Only a new PVC needs this, because each restore is recorded on all
 // existing PVCs.
 func (o *observedCluster) copyKeyspaceRestoreIDs(annotations map[string]any, to *corev1.PersistentVolumeClaim) {
-	if all := joinKeyspaceRestoreIDs(mergeAnnotationLists(annotationKeyspaceRestores, o.sortedPVCs()...)); all != to.Annotations[annotationKeyspaceRestores] {
+	if all := joinKeyspaceRestoreIDs(mergeAnnotationLists(annotationKeyspaceRestores,
+		o.sortedPVCs()...)); all != to.Annotations[annotationKeyspaceRestores] {
 		annotations[annotationKeyspaceRestores] = all
 	}
 }
@@ -138,7 +139,8 @@ const annotationKeyspaceBootstrapped = "metastore.io/begun"
 // needed. An annotation normally records this. In case the annotation was lost, status.secretName also
 // counts, because the clients' Secret is created only after the restore.
 func IsKeyspaceBootstrapped(k *v1alpha1.MetaStoreKeyspace) bool {
-	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || k.UID != "" && k.Annotations[annotationKeyspaceBootstrapped] == string(k.UID)
+	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" ||
+		k.UID != "" && k.Annotations[annotationKeyspaceBootstrapped] == string(k.UID)
 }
 
 // MarkKeyspaceBootstrapped sets the annotation that marks the initial restore (spec.bootstrap) of keyspace k

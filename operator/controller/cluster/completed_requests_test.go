@@ -16,7 +16,9 @@ import (
 // kept, regardless of which PVCs list them.
 func TestOldestRequestsAreDroppedFirst(t *testing.T) {
 	listing := func(ids []string) *corev1.PersistentVolumeClaim {
-		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{annotationCompletedRequests: strings.Join(ids, " ")}}}
+		return &corev1.PersistentVolumeClaim{
+			ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{annotationCompletedRequests: strings.Join(ids, " ")}},
+		}
 	}
 	var ids []string
 	for i := range maxRecordedRequestIDs + 1 {
@@ -52,7 +54,9 @@ func TestNewPVCsInheritKeyspaceRestores(t *testing.T) {
 	}
 	recorded := map[string]any{}
 	RecordKeyspaceRestored(recorded, r, nil)
-	o := &observedCluster{cluster: &v1alpha1.MetaStoreCluster{}, pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{0: claimWith(recorded), 1: {}}}
+	o := &observedCluster{
+		cluster: &v1alpha1.MetaStoreCluster{}, pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{0: claimWith(recorded), 1: {}},
+	}
 	replaced := claimWith(memberIdentityAnnotations(o, plan.Step{PodOrdinal: 1}, o.pvcsByOrdinal[1]))
 	if !IsKeyspaceRestoreRecorded(r, []*corev1.PersistentVolumeClaim{replaced}) {
 		t.Errorf("the new claim has %v", replaced.Annotations)

@@ -82,7 +82,8 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	case stalled:
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionReconciling)
 	case actErr != nil:
-		set(v1alpha1.ConditionReconciling, kube.TrueCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
+		set(v1alpha1.ConditionReconciling,
+			kube.TrueCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case d.Operation != "":
 		set(v1alpha1.ConditionReconciling, kube.TrueCondition(d.Reason, d.Message))
 	case awaitsReplica:
@@ -145,7 +146,8 @@ func (o *observedCluster) availableCondition() metav1.Condition {
 		}
 	}
 	if ready > 0 && ready > len(o.plannerState.PodsByOrdinal)/2 {
-		return kube.UnknownCondition(v1alpha1.ReasonMembersUnreachable, fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
+		return kube.UnknownCondition(v1alpha1.ReasonMembersUnreachable,
+			fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
 	}
 	return kube.FalseCondition(v1alpha1.ReasonQuorumLost, fmt.Sprintf("quorum is lost: %d pods are ready", ready))
 }
@@ -164,7 +166,8 @@ func (o *observedCluster) allMembersReadyCondition() metav1.Condition {
 	case ready == o.plannerState.Spec.Replicas && len(o.plannerState.Members) == ready:
 		return kube.TrueCondition(v1alpha1.ReasonAllMembersReady, message)
 	case ready == o.plannerState.Spec.Replicas:
-		return kube.FalseCondition(v1alpha1.ReasonMoreMembers, fmt.Sprintf("%s, but the cluster has %d members", message, len(o.plannerState.Members)))
+		return kube.FalseCondition(v1alpha1.ReasonMoreMembers,
+			fmt.Sprintf("%s, but the cluster has %d members", message, len(o.plannerState.Members)))
 	}
 	return kube.FalseCondition(v1alpha1.ReasonMembersMissing, message)
 }
@@ -184,7 +187,8 @@ func (o *observedCluster) upToDateCondition() metav1.Condition {
 		}
 	}
 	if stale > 0 {
-		return kube.FalseCondition(v1alpha1.ReasonPodsOutdated, fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.plannerState.PodsByOrdinal)))
+		return kube.FalseCondition(v1alpha1.ReasonPodsOutdated,
+			fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.plannerState.PodsByOrdinal)))
 	}
 	if _, difference := o.countMembersWithDesiredTuning(); difference != "" {
 		return kube.FalseCondition(v1alpha1.ReasonSettingsDiffer, difference+"; delete its pod to restart it with the desired settings")

@@ -32,7 +32,8 @@ func (r *Reconciler) ResolveMemberConnection(ctx context.Context, c *v1alpha1.Me
 	o := r.newObservedCluster(r.Client, c)
 	o.clusterWithExpandedStorage = c
 	var err error
-	if o.statefulSet, err = fetchManagedObject(ctx, r, o, "StatefulSet", resources.StatefulSetName(c.Name), &appsv1.StatefulSet{}); err != nil {
+	if o.statefulSet, err = fetchManagedObject(ctx, r, o, "StatefulSet", resources.StatefulSetName(c.Name),
+		&appsv1.StatefulSet{}); err != nil {
 		return nil, err
 	}
 	for _, observeFn := range []func(context.Context, *observedCluster) error{r.observePods, r.observeTLS, r.observeAuth} {

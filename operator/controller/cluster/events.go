@@ -14,8 +14,10 @@ import (
 // the operator's log and in status.operation.
 func shouldEmitEvent(d plan.Decision) bool {
 	switch d.Step.Action {
-	case plan.ApplyObject, plan.ApplyMemberConfigMap, plan.DeleteStatefulSetKeepPods, plan.RecordMemberIDOnPVC, plan.AddPodFinalizer, plan.RemovePodFinalizer,
-		plan.ProtectPVCFromPruning, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.AddClusterFinalizer,
+	case plan.ApplyObject, plan.ApplyMemberConfigMap, plan.DeleteStatefulSetKeepPods, plan.RecordMemberIDOnPVC,
+		plan.AddPodFinalizer, plan.RemovePodFinalizer,
+		plan.ProtectPVCFromPruning, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.AddPVCFinalizer,
+		plan.RemovePVCFinalizer, plan.AddClusterFinalizer,
 		plan.MarkRestoreStopped, plan.RemoveRecoveryApproval:
 		return false
 	case plan.AddLearner: // the event for a new member is emitted later, when the learner is promoted to a voter

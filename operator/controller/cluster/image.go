@@ -90,7 +90,8 @@ func usesDefaultImage(s *v1alpha1.MetaStoreClusterSpec) bool { return s.Image ==
 
 // allMembersRunImage reports whether every member is ready and runs image.
 func (o *observedCluster) allMembersRunImage(image string) bool {
-	return o.lastAppliedImage() == image && o.upToDateCondition().Status == metav1.ConditionTrue && o.allMembersReadyCondition().Status == metav1.ConditionTrue
+	return o.lastAppliedImage() == image && o.upToDateCondition().Status == metav1.ConditionTrue &&
+		o.allMembersReadyCondition().Status == metav1.ConditionTrue
 }
 
 // isImageChanging reports whether a pod is about to be restarted with a different image.
@@ -100,7 +101,8 @@ func (o *observedCluster) isImageChanging() bool {
 	}
 	desired := containerImage(&o.statefulSet.Spec.Template.Spec)
 	for ordinal, p := range o.podsByOrdinal {
-		if o.plannerState.PodsByOrdinal[ordinal].ControllerRevision != o.statefulSet.Status.UpdateRevision && containerImage(&p.Spec) != desired {
+		if o.plannerState.PodsByOrdinal[ordinal].ControllerRevision != o.statefulSet.Status.UpdateRevision &&
+			containerImage(&p.Spec) != desired {
 			return true
 		}
 	}

@@ -19,26 +19,32 @@ func (r *Reconciler) keyspacesReadyCondition(o *observedCluster) (c metav1.Condi
 	if o.cluster.Spec.Keyspaces == nil {
 		return c, false
 	}
-	oldVersion, unusable, missingSANs := r.findVersionWithoutKeyspaceSupport(o), resources.UnusableKeyspaceDomains(o.cluster, r.ClusterDomain), r.missingKeyspaceSANs(o)
+	oldVersion, unusable, missingSANs := r.findVersionWithoutKeyspaceSupport(o),
+		resources.UnusableKeyspaceDomains(o.cluster, r.ClusterDomain), r.missingKeyspaceSANs(o)
 	switch {
 	case o.keyspaceDNS.problemMessage != "":
 		return kube.FalseCondition(v1alpha1.ReasonDNSNamesMissing, o.keyspaceDNS.problemMessage), true
 	case oldVersion != "":
-		return kube.FalseCondition(v1alpha1.ReasonVersionTooOld, fmt.Sprintf("version %s does not support keyspaces; set spec.version to 0.2.0 or later", oldVersion)), true
+		return kube.FalseCondition(v1alpha1.ReasonVersionTooOld,
+			fmt.Sprintf("version %s does not support keyspaces; set spec.version to 0.2.0 or later", oldVersion)), true
 	case len(unusable) > 0:
 		return kube.FalseCondition(v1alpha1.ReasonDomainsUnusable, fmt.Sprintf(
-			"spec.keyspaces.domains contains %s, which also contains the members' DNS names; use a domain dedicated to keyspaces", strings.Join(unusable, " and "))), true
+			"spec.keyspaces.domains contains %s, which also contains the members' DNS names; use a domain dedicated to keyspaces",
+			strings.Join(unusable, " and "))), true
 	case len(o.podsByOrdinal) == 0:
 		return kube.FalseCondition(v1alpha1.ReasonNoMembers, "no member is running"), true
 	case !o.allPodsConfiguredForKeyspaces():
 		return kube.FalseCondition(v1alpha1.ReasonMembersOutdated, fmt.Sprintf(
-			"%d of %d members are configured for keyspaces; the others will be after a restart", o.countPodsConfiguredForKeyspaces(), len(o.podsByOrdinal))), true
+			"%d of %d members are configured for keyspaces; the others will be after a restart",
+			o.countPodsConfiguredForKeyspaces(), len(o.podsByOrdinal))), true
 	case len(o.keyspaceDNS.clientServiceIPs) == 0:
 		return kube.FalseCondition(v1alpha1.ReasonNoAddress, fmt.Sprintf(
-			"keyspace DNS names resolve to the address of Service %s, which is missing or not managed by the operator", resources.ClientServiceName(o.cluster.Name))), true
+			"keyspace DNS names resolve to the address of Service %s, which is missing or not managed by the operator",
+			resources.ClientServiceName(o.cluster.Name))), true
 	case len(missingSANs) > 0:
 		return kube.FalseCondition(v1alpha1.ReasonCertificateLacksNames, fmt.Sprintf(
-			"the members' server certificate does not cover %s, so keyspace clients reject it; %s", strings.Join(missingSANs, " and "), o.missingSANAdvice())), true
+			"the members' server certificate does not cover %s, so keyspace clients reject it; %s",
+			strings.Join(missingSANs, " and "), o.missingSANAdvice())), true
 	case len(o.keyspaceDNS.objectsToApply)+len(o.keyspaceDNS.objectsToDelete) > 0:
 		return kube.FalseCondition(v1alpha1.ReasonDNSNamesDiffer, "some keyspace DNS names are missing or out of date"), true
 	}

@@ -58,12 +58,15 @@ func ClusterKeyForKeyspace(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
 // deleted. clients is the cluster's client Service, or nil if it does not exist yet.
 func (r *Reconciler) diffKeyspaceDNS(ctx context.Context, o *observedCluster, clients *corev1.Service) {
 	if clients != nil && !IsOwnedByDeletedCluster(clients, o.cluster) {
-		o.keyspaceDNS.clientServiceIPs = slices.DeleteFunc(slices.Clone(clients.Spec.ClusterIPs), func(a string) bool { return a == corev1.ClusterIPNone })
+		o.keyspaceDNS.clientServiceIPs = slices.DeleteFunc(slices.Clone(clients.Spec.ClusterIPs), func(a string) bool {
+			return a == corev1.ClusterIPNone
+		})
 	}
 	err := r.diffKeyspaceDNSObjects(ctx, o)
 	switch {
 	case apierrors.IsForbidden(err), meta.IsNoMatchError(err):
-		o.keyspaceDNS.reportProblem("the operator is not permitted to read the objects needed for keyspace DNS names; upgrade its RBAC role and the CRDs: %v", err)
+		o.keyspaceDNS.reportProblem(
+			"the operator is not permitted to read the objects needed for keyspace DNS names; upgrade its RBAC role and the CRDs: %v", err)
 	case err != nil: // the error may be transient, and the next reconcile tries again
 		o.keyspaceDNS.reportProblem("cannot read the objects for keyspace DNS names: %v", err)
 	}
@@ -144,7 +147,8 @@ func (r *Reconciler) queueDNSObjectForApply(o *observedCluster, kind string, des
 func (r *Reconciler) listKeyspaceEndpointSlices(ctx context.Context, o *observedCluster) ([]discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
 	err := r.optionalCache.ReaderForKind(ctx, &discoveryv1.EndpointSlice{}, r.APIReader).List(ctx, list,
-		client.InNamespace(o.cluster.Namespace), client.MatchingLabels(resources.KeyspaceEndpointSliceLabels(o.cluster)), client.UnsafeDisableDeepCopy)
+		client.InNamespace(o.cluster.Namespace),
+		client.MatchingLabels(resources.KeyspaceEndpointSliceLabels(o.cluster)), client.UnsafeDisableDeepCopy)
 	if err != nil {
 		return nil, fmt.Errorf("list EndpointSlices: %w", err)
 	}
@@ -156,7 +160,8 @@ func (r *Reconciler) listKeyspaceEndpointSlices(ctx context.Context, o *observed
 func (r *Reconciler) listKeyspaces(ctx context.Context, o *observedCluster) ([]*v1alpha1.MetaStoreKeyspace, error) {
 	list := &v1alpha1.MetaStoreKeyspaceList{}
 	// There may be thousands of MetaStoreKeyspaces, so they are listed without deep copies.
-	if err := r.optionalCache.ReaderForKind(ctx, &v1alpha1.MetaStoreKeyspace{}, r.APIReader).List(ctx, list, client.InNamespace(r.WatchNamespace), client.UnsafeDisableDeepCopy); err != nil {
+	if err := r.optionalCache.ReaderForKind(ctx, &v1alpha1.MetaStoreKeyspace{}, r.APIReader).
+		List(ctx, list, client.InNamespace(r.WatchNamespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("list MetaStoreKeyspaces: %w", err)
 	}
 	var out []*v1alpha1.MetaStoreKeyspace
@@ -191,7 +196,8 @@ func (r *Reconciler) servedKeyspaceNames(ctx context.Context, o *observedCluster
 // Such a keyspace keeps its DNS name, which the backup Job connects to, even if the cluster no longer allows
 // its namespace.
 func awaitsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
-	return k.DeletionTimestamp != nil && k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && controllerutil.ContainsFinalizer(k, v1alpha1.FinalizerKeyspace)
+	return k.DeletionTimestamp != nil && k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup &&
+		controllerutil.ContainsFinalizer(k, v1alpha1.FinalizerKeyspace)
 }
 
 // allowedNamespaceFilter returns a function that reports whether the cluster accepts MetaStoreKeyspaces from
@@ -213,7 +219,8 @@ func (r *Reconciler) allowedNamespaceFilter(ctx context.Context, o *observedClus
 		known[n.Name] = n
 	default:
 		list := &corev1.NamespaceList{}
-		if err := r.optionalCache.ReaderForKind(ctx, &corev1.Namespace{}, r.APIReader).List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
+		if err := r.optionalCache.ReaderForKind(ctx, &corev1.Namespace{}, r.APIReader).
+			List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 			return nil, fmt.Errorf("list namespaces: %w", err)
 		}
 		for i := range list.Items {

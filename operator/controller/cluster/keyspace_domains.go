@@ -52,7 +52,8 @@ func (r *Reconciler) certificateDNSNames(o *observedCluster, e resources.CertRol
 // would fail on its next restart.
 func (r *Reconciler) findVersionWithoutKeyspaceSupport(o *observedCluster) string {
 	versions := []string{
-		o.oldestMemberVersion(o.cluster.Status.Version), resources.ImageTag(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.lastAppliedImage()),
+		o.oldestMemberVersion(o.cluster.Status.Version),
+		resources.ImageTag(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.lastAppliedImage()),
 	}
 	for _, p := range o.podsByOrdinal {
 		versions = append(versions, resources.ImageTag(containerImage(&p.Spec)))

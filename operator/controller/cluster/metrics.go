@@ -64,7 +64,8 @@ type perClusterMetricVec interface {
 }
 
 var perClusterMetrics = []perClusterMetricVec{
-	certificateExpiryGauge, reconcileStepsTotal, memberReplacementsTotal, rollingUpdateRestartsTotal, conditionTransitionTimeGauge, operationStartTimeGauge, quorumLostGauge, hibernatedGauge, lastBackupTimeGauge, lastBackupSizeGauge,
+	certificateExpiryGauge, reconcileStepsTotal, memberReplacementsTotal, rollingUpdateRestartsTotal,
+	conditionTransitionTimeGauge, operationStartTimeGauge, quorumLostGauge, hibernatedGauge, lastBackupTimeGauge, lastBackupSizeGauge,
 }
 
 func init() {
@@ -94,7 +95,8 @@ func (o *observedCluster) recordStepMetrics(d plan.Decision, err error) {
 	reconcileStepsTotal.WithLabelValues(ns, name, string(d.Operation), string(d.Step.Action), failed).Inc()
 	switch {
 	case err != nil:
-	case d.Step.Action == plan.RemoveMember && slices.Contains([]v1alpha1.OperationType{v1alpha1.OperationReplace, v1alpha1.OperationRecover}, d.Operation):
+	case d.Step.Action == plan.RemoveMember &&
+		slices.Contains([]v1alpha1.OperationType{v1alpha1.OperationReplace, v1alpha1.OperationRecover}, d.Operation):
 		memberReplacementsTotal.WithLabelValues(ns, name, d.Reason).Inc()
 	case d.Step.Action == plan.DeletePod && d.Operation == v1alpha1.OperationRoll:
 		rollingUpdateRestartsTotal.WithLabelValues(ns, name).Inc()
@@ -108,8 +110,10 @@ func (o *observedCluster) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	o.setAvailabilityMetrics()
 	ns, name := o.cluster.Namespace, o.cluster.Name
 	for _, t := range []string{
-		v1alpha1.ConditionStalled, v1alpha1.ConditionReconciling, v1alpha1.ConditionTLSReady, v1alpha1.ConditionAuthReady, v1alpha1.ConditionBackupCurrent,
-		v1alpha1.ConditionMembersSpread, v1alpha1.ConditionNetworkPolicyReady, v1alpha1.ConditionKeyspacesReady, v1alpha1.ConditionUpgradeFinished,
+		v1alpha1.ConditionStalled, v1alpha1.ConditionReconciling, v1alpha1.ConditionTLSReady,
+		v1alpha1.ConditionAuthReady, v1alpha1.ConditionBackupCurrent,
+		v1alpha1.ConditionMembersSpread, v1alpha1.ConditionNetworkPolicyReady, v1alpha1.ConditionKeyspacesReady,
+		v1alpha1.ConditionUpgradeFinished,
 	} {
 		if meta.FindStatusCondition(s.Conditions, t) == nil {
 			conditionTransitionTimeGauge.DeletePartialMatch(prometheus.Labels{"namespace": ns, "cluster": name, "condition": t})

@@ -30,8 +30,9 @@ func (r *Reconciler) diffNetworkPolicy(ctx context.Context, o *observedCluster) 
 	live, err := r.findNetworkPolicy(ctx, o.cluster, name)
 	switch {
 	case apierrors.IsForbidden(err):
-		o.networkPolicy.reportProblem("the operator is not permitted to read NetworkPolicies, so it cannot restrict access to peer port %d; "+
-			"upgrade the operator's RBAC role", resources.PeerPort)
+		o.networkPolicy.reportProblem(
+			"the operator is not permitted to read NetworkPolicies, so it cannot restrict access to peer port %d; "+
+				"upgrade the operator's RBAC role", resources.PeerPort)
 		return
 	case err != nil: // the error may be transient, and the next reconcile tries again
 		o.networkPolicy.reportProblem("cannot read NetworkPolicy %s: %v", name, err)
@@ -42,8 +43,9 @@ func (r *Reconciler) diffNetworkPolicy(ctx context.Context, o *observedCluster) 
 		}
 		return
 	case live != nil && !isManagedByOperator(live, o.cluster):
-		o.networkPolicy.reportProblem("NetworkPolicy %s already exists and is not managed by the operator, which needs that name to restrict "+
-			"access to peer port %d; recreate your policy under another name and delete this one", name, resources.PeerPort)
+		o.networkPolicy.reportProblem(
+			"NetworkPolicy %s already exists and is not managed by the operator, which needs that name to restrict "+
+				"access to peer port %d; recreate your policy under another name and delete this one", name, resources.PeerPort)
 		return
 	}
 	desired, contested := kube.WithContentHashAnnotation(r.newResourceBuilder(o).PeerNetworkPolicy()), len(o.applyConflictMessages)
@@ -69,8 +71,9 @@ func (r *Reconciler) reconcileNetworkPolicy(ctx context.Context, o *observedClus
 	}
 	if p.policyToDelete != nil {
 		if err := kube.DeleteIfUIDMatches(ctx, r.Client, p.policyToDelete); err != nil && !kube.IsStaleReadError(err) {
-			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, "DeleteObject", "cannot delete the NetworkPolicy, which the spec "+
-				"no longer requests: %v", err)
+			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed,
+				"DeleteObject", "cannot delete the NetworkPolicy, which the spec "+
+					"no longer requests: %v", err)
 		}
 		return
 	}
@@ -89,7 +92,9 @@ func (r *Reconciler) reconcileNetworkPolicy(ctx context.Context, o *observedClus
 // findNetworkPolicy returns the named NetworkPolicy, or nil if it does not exist. The cache holds only
 // policies with the operator's label, so if the spec requests a policy, a cache miss falls back to the API
 // server.
-func (r *Reconciler) findNetworkPolicy(ctx context.Context, c *v1alpha1.MetaStoreCluster, name string) (*networkingv1.NetworkPolicy, error) {
+func (r *Reconciler) findNetworkPolicy(
+	ctx context.Context, c *v1alpha1.MetaStoreCluster, name string,
+) (*networkingv1.NetworkPolicy, error) {
 	policies := r.optionalCache.ReaderForKind(ctx, &networkingv1.NetworkPolicy{}, r.APIReader)
 	p, err := kube.GetOrNil(ctx, policies, c, name, &networkingv1.NetworkPolicy{})
 	if p != nil || err != nil || c.Spec.NetworkPolicy == nil {
@@ -109,5 +114,6 @@ func (o *observedCluster) networkPolicyReadyCondition() (c metav1.Condition, ok 
 	case o.networkPolicy.policyToApply != nil:
 		return kube.FalseCondition(v1alpha1.ReasonNetworkPolicyDiffers, "the NetworkPolicy is missing or out of date"), true
 	}
-	return kube.TrueCondition(v1alpha1.ReasonNetworkPolicyExists, fmt.Sprintf("a NetworkPolicy exists for port %d", resources.PeerPort)), true
+	return kube.TrueCondition(v1alpha1.ReasonNetworkPolicyExists,
+		fmt.Sprintf("a NetworkPolicy exists for port %d", resources.PeerPort)), true
 }

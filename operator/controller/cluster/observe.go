@@ -85,16 +85,21 @@ type observedCluster struct {
 }
 
 func (r *Reconciler) newObservedCluster(reader client.Reader, cluster *v1alpha1.MetaStoreCluster) *observedCluster {
-	return &observedCluster{now: r.Now(), reader: reader, cluster: cluster, objectsToApplyByName: map[string]client.Object{}, ownerRefsBySecretName: map[string][]metav1.OwnerReference{}}
+	return &observedCluster{
+		now: r.Now(), reader: reader, cluster: cluster, objectsToApplyByName: map[string]client.Object{},
+		ownerRefsBySecretName: map[string][]metav1.OwnerReference{},
+	}
 }
 
 func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster *v1alpha1.MetaStoreCluster) (*observedCluster, error) {
 	o := r.newObservedCluster(reader, cluster)
 	var err error
-	if o.statefulSet, err = fetchManagedObject(ctx, r, o, "StatefulSet", resources.StatefulSetName(cluster.Name), &appsv1.StatefulSet{}); err != nil {
+	if o.statefulSet, err = fetchManagedObject(ctx, r, o, "StatefulSet", resources.StatefulSetName(cluster.Name),
+		&appsv1.StatefulSet{}); err != nil {
 		return nil, err
 	}
-	if o.configMap, err = fetchManagedObject(ctx, r, o, "ConfigMap", resources.ConfigMapName(cluster.Name), &corev1.ConfigMap{}); err != nil {
+	if o.configMap, err = fetchManagedObject(ctx, r, o, "ConfigMap", resources.ConfigMapName(cluster.Name),
+		&corev1.ConfigMap{}); err != nil {
 		return nil, err
 	}
 	if err := r.observePods(ctx, o); err != nil {
@@ -110,7 +115,8 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	o.effectiveTuning, o.specErr = tuning.Derive(&o.clusterWithExpandedStorage.Spec)
 	o.specErr = cmp.Or(sanitize.InvalidValuesError(cluster), o.specErr)
 	if previous := cluster.Status.EffectiveTuning; previous != nil {
-		o.effectiveTuning.QuotaBackendBytes = tuning.PreserveLargerDefaultQuota(&o.clusterWithExpandedStorage.Spec, previous.QuotaBackendBytes, o.effectiveTuning.QuotaBackendBytes)
+		o.effectiveTuning.QuotaBackendBytes = tuning.PreserveLargerDefaultQuota(&o.clusterWithExpandedStorage.Spec,
+			previous.QuotaBackendBytes, o.effectiveTuning.QuotaBackendBytes)
 	}
 	if err := r.observeTLS(ctx, o); err != nil {
 		return nil, err
@@ -147,7 +153,8 @@ func (r *Reconciler) observePods(ctx context.Context, o *observedCluster) error 
 }
 
 func (r *Reconciler) observePVCs(ctx context.Context, o *observedCluster) (err error) {
-	o.pvcsByOrdinal, err = MemberPVCs(ctx, o.reader, r.APIReader, client.ObjectKeyFromObject(o.cluster), o.maxPVCsToLookUpByName(), o.podsByOrdinal)
+	o.pvcsByOrdinal, err = MemberPVCs(ctx, o.reader, r.APIReader, client.ObjectKeyFromObject(o.cluster),
+		o.maxPVCsToLookUpByName(), o.podsByOrdinal)
 	return err
 }
 

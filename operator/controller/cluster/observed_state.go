@@ -130,7 +130,8 @@ func podWaitingReason(p *corev1.Pod) string {
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		advice := "add capacity, or change spec.resources or spec.podTemplate"
 		if violatesTopologySpread(c) {
-			advice = "add a node or zone, delete the pod's PVC if its volume cannot move there, or change spec.requiredSpread or spec.podTemplate"
+			advice = "add a node or zone, delete the pod's PVC if its volume cannot move there, " +
+				"or change spec.requiredSpread or spec.podTemplate"
 		}
 		return fmt.Sprintf("the pod is unschedulable (%s); %s", strings.TrimSuffix(c.Message, "."), advice)
 	}
@@ -171,7 +172,9 @@ func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name stri
 
 // toPlannerVolume converts a PVC to the planner's input. The storage class of a bound PVC is read only if the
 // PVC is too small or may need automatic expansion.
-func (r *Reconciler) toPlannerVolume(ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool) (plan.Volume, error) {
+func (r *Reconciler) toPlannerVolume(
+	ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool,
+) (plan.Volume, error) {
 	f := plan.Volume{
 		CreatedAt:            c.CreationTimestamp.Time,
 		RequestedBytes:       c.Spec.Resources.Requests.Storage().Value(),
@@ -263,7 +266,8 @@ func (o *observedCluster) toPlannerMembers() []plan.Member {
 			f.IsLeader = m.ID == leader
 			f.HasNoLeader = s.LeaderID == 0
 			f.LagEntries = committed - min(committed, s.AppliedIndex)
-			f.DBSizeBytes, f.DBSizeInUseBytes, f.QuotaBytes, f.HistoryCompacted = s.DBSizeBytes, s.DBUsedBytes, s.QuotaBytes, s.IsFullyCompacted
+			f.DBSizeBytes, f.DBSizeInUseBytes, f.QuotaBytes, f.HistoryCompacted =
+				s.DBSizeBytes, s.DBUsedBytes, s.QuotaBytes, s.IsFullyCompacted
 		}
 		out = append(out, f)
 	}

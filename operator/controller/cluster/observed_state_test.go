@@ -67,10 +67,12 @@ func TestUnschedulablePodMessage(t *testing.T) {
 		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 		Message: "0/3 nodes are available: 3 Insufficient memory.",
 	}}}}
-	if got := toPlannerPod(pod).WaitingReason; !strings.HasPrefix(got, "the pod is unschedulable (0/3 nodes are available: 3 Insufficient memory); ") {
+	if got := toPlannerPod(pod).WaitingReason; !strings.HasPrefix(got,
+		"the pod is unschedulable (0/3 nodes are available: 3 Insufficient memory); ") {
 		t.Error(got)
 	}
-	pod.Status.Conditions[0].Message = "0/3 nodes are available: 1 node(s) didn't match pod topology spread constraints, 2 node(s) had volume node affinity conflict."
+	pod.Status.Conditions[0].Message = "0/3 nodes are available: " +
+		"1 node(s) didn't match pod topology spread constraints, 2 node(s) had volume node affinity conflict."
 	if got := toPlannerPod(pod); !got.ViolatesTopologySpread || !strings.Contains(got.WaitingReason, "spec.requiredSpread") {
 		t.Errorf("%+v", got)
 	}
@@ -99,7 +101,10 @@ func TestMembersAreMatchedByPeerURL(t *testing.T) {
 
 // The PVC identifies a member even if the member has a different peer URL.
 func TestMembersAreMatchedByPVC(t *testing.T) {
-	o := &observedCluster{cluster: testCluster(), memberResponses: member.ClusterView{ClusterID: 0xc1}, pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{}}
+	o := &observedCluster{
+		cluster: testCluster(), memberResponses: member.ClusterView{ClusterID: 0xc1},
+		pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{},
+	}
 	for ordinal, annotations := range []map[string]string{
 		{annotationClusterID: "c2", annotationMemberID: "a"}, // this PVC belongs to another cluster
 		{annotationClusterID: "c1", annotationMemberID: "a"},
@@ -107,7 +112,9 @@ func TestMembersAreMatchedByPVC(t *testing.T) {
 	} {
 		o.pvcsByOrdinal[ordinal] = &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
 	}
-	o.memberResponses.Members = []member.Member{{ID: 0xa, PeerURLs: []string{"http://x-0.x-peers.other.svc:2380"}}, {ID: 0xb, PeerURLs: []string{"http://x-2.x-peers.ns.svc:2380"}}}
+	o.memberResponses.Members = []member.Member{
+		{ID: 0xa, PeerURLs: []string{"http://x-0.x-peers.other.svc:2380"}}, {ID: 0xb, PeerURLs: []string{"http://x-2.x-peers.ns.svc:2380"}},
+	}
 	got := o.toPlannerMembers()
 	if got[0].Ordinal != 1 || !got[0].PeerURLMismatch || got[1].Ordinal != 2 || got[1].PeerURLMismatch {
 		t.Errorf("%+v", got)
@@ -136,7 +143,9 @@ func TestPVCWithoutStorageClassMessage(t *testing.T) {
 	now := time.Now()
 	r := &Reconciler{Now: func() time.Time { return now }}
 	for age, want := range map[time.Duration]string{time.Second: "", time.Minute: "set spec.storage.storageClassName"} {
-		pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-x-0", CreationTimestamp: metav1.NewTime(now.Add(-age))}}
+		pvc := &corev1.PersistentVolumeClaim{
+			ObjectMeta: metav1.ObjectMeta{Name: "data-x-0", CreationTimestamp: metav1.NewTime(now.Add(-age))},
+		}
 		pvc.Status.Phase = corev1.ClaimPending
 		f, err := r.toPlannerVolume(t.Context(), pvc, 1, false)
 		if err != nil || !f.Unbound || (f.StorageClassError == "") != (want == "") || !strings.Contains(f.StorageClassError, want) {

@@ -36,7 +36,8 @@ func (r *Reconciler) observeOperatorCert(ctx context.Context, o *observedCluster
 		return err
 	}
 	if !next.IsEmpty() && !next.Equal(existing) {
-		o.queueSecretForApply(r.newResourceBuilder(o).Secret(name, corev1.SecretTypeTLS, keyPairToSecretData(next), secretResourceVersion(s)))
+		o.queueSecretForApply(r.newResourceBuilder(o).
+			Secret(name, corev1.SecretTypeTLS, keyPairToSecretData(next), secretResourceVersion(s)))
 	}
 	if existing.IsEmpty() {
 		existing = next
@@ -71,7 +72,8 @@ func (r *Reconciler) userProvidedOperatorCert(ctx context.Context, o *observedCl
 // that certificate is unusable.
 func (r *Reconciler) certManagerOperatorCert(ctx context.Context, o *observedCluster, existing pki.KeyPair) (pki.KeyPair, error) {
 	s, err := r.certManagerOperatorSecret(ctx, o, certSource(o.cluster, resources.RoleClient).CertManager)
-	return o.validOperatorCert(s, "Certificate "+resources.CertManagerCertificateName(o.cluster.Name, operatorCertificateName), existing), err
+	return o.validOperatorCert(s,
+		"Certificate "+resources.CertManagerCertificateName(o.cluster.Name, operatorCertificateName), existing), err
 }
 
 // validOperatorCert returns the certificate in s if the operator can present it to members, and existing

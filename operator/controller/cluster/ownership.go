@@ -81,7 +81,8 @@ func IsOwnedByDeletedCluster(object client.Object, c *v1alpha1.MetaStoreCluster)
 // name that this cluster's clients connect to.
 func (o *observedCluster) serviceNameConflictCondition() metav1.Condition {
 	return kube.FalseCondition(v1alpha1.ReasonObjectNameConflict, fmt.Sprintf(
-		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clientServiceOwnerName))
+		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; "+
+			"move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clientServiceOwnerName))
 }
 
 // nameConflictMessage returns a message that lists the objects that the operator cannot create because

@@ -116,10 +116,12 @@ func toPlannerSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 // responding quorum, a cluster ID in the status, restored data, a member ID on a PVC, or
 // initial-cluster-state "existing" in the ConfigMap.
 func (o *observedCluster) isBootstrapped() bool {
-	if o.plannerState.MembershipKnown || o.cluster.Status.ClusterID != "" || restoreHasWrittenData(ParseRestoreProgressAnnotation(o.pvcsByOrdinal[FirstMemberOrdinal])) {
+	if o.plannerState.MembershipKnown || o.cluster.Status.ClusterID != "" ||
+		restoreHasWrittenData(ParseRestoreProgressAnnotation(o.pvcsByOrdinal[FirstMemberOrdinal])) {
 		return true
 	}
-	if first := o.pvcsByOrdinal[FirstMemberOrdinal]; first != nil && ParseRestoreProgressAnnotation(first) == nil && isClusterTokenFromRestore(nil, first.Annotations[resources.AnnotationClusterToken]) {
+	if first := o.pvcsByOrdinal[FirstMemberOrdinal]; first != nil && ParseRestoreProgressAnnotation(first) == nil &&
+		isClusterTokenFromRestore(nil, first.Annotations[resources.AnnotationClusterToken]) {
 		// A restore has written data to the first member's PVC, even though no member ID may be recorded on
 		// it yet.
 		return true
@@ -161,7 +163,8 @@ func (r *Reconciler) findObjectsToApply(ctx context.Context, o *observedCluster)
 	}
 	o.podTemplateTLSModes, o.keyspaceDomains = plan.NextTLSModes(&o.plannerState), r.keyspaceDomains(ctx, o)
 	if o.statefulSet != nil {
-		o.plannerState.StatefulSet.DiffersFromSpec = o.specErr == nil && r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(statefulSetReplicas(o.statefulSet))), o.statefulSet)
+		o.plannerState.StatefulSet.DiffersFromSpec = o.specErr == nil &&
+			r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(statefulSetReplicas(o.statefulSet))), o.statefulSet)
 	}
 	o.plannerState.ConfigMapDiffers = o.specErr == nil && r.needsApply(o, configMapKey(o), r.desiredConfigMap(o), o.configMap)
 	return r.compareDesiredAndLiveObjects(ctx, o)
@@ -187,7 +190,8 @@ func (r *Reconciler) compareDesiredAndLiveObjects(ctx context.Context, o *observ
 		return err
 	}
 	if atRisk := o.plannerState.DataAtRisk(); budget == nil || o.plannerState.MembershipKnown || atRisk {
-		r.queueApplyIfChanged(o, "PodDisruptionBudget/", kube.WithContentHashAnnotation(b.PodDisruptionBudget(o.voterCount(), atRisk)), budget)
+		r.queueApplyIfChanged(o, "PodDisruptionBudget/",
+			kube.WithContentHashAnnotation(b.PodDisruptionBudget(o.voterCount(), atRisk)), budget)
 	}
 	r.diffNetworkPolicy(ctx, o)
 	r.diffKeyspaceDNS(ctx, o, clients)
@@ -244,7 +248,8 @@ func (o *observedCluster) voterCount() int {
 }
 
 func (r *Reconciler) newResourceBuilder(o *observedCluster) resources.Builder {
-	return resources.NewBuilder(o.clusterWithExpandedStorage, r.defaultImage(o), o.effectiveTuning).WithTLSModes(o.podTemplateTLSModes).WithTLSSecretName(o.tls.mountedSecretName).
+	return resources.NewBuilder(o.clusterWithExpandedStorage, r.defaultImage(o), o.effectiveTuning).
+		WithTLSModes(o.podTemplateTLSModes).WithTLSSecretName(o.tls.mountedSecretName).
 		WithKeyspaceDomains(o.keyspaceDomains, r.ClusterDomain).
 		WithAdminCA(o.adminCAMounted()).WithUIDPolicy(r.UIDPolicy, slices.Collect(maps.Values(o.podsByOrdinal))...)
 }
@@ -253,14 +258,19 @@ func (r *Reconciler) newResourceBuilder(o *observedCluster) resources.Builder {
 // plan.MemberConfigs. While the membership is unknown, the existing entries are kept.
 func (r *Reconciler) desiredConfigMap(o *observedCluster) *corev1.ConfigMap {
 	entries, ok := plan.MemberConfigs(o.plannerState)
-	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.plannerState.RecoveryIDInConfigMap == "" && ClusterTokenInConfigMap(o.configMap) == o.clusterToken() {
+	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.plannerState.RecoveryIDInConfigMap == "" &&
+		ClusterTokenInConfigMap(o.configMap) == o.clusterToken() {
 		entries = written
 	}
 	members := make([]resources.MemberConfig, 0, len(entries))
 	for _, e := range entries {
-		members = append(members, resources.MemberConfig{Ordinal: e.Ordinal, BootstrapsNewCluster: e.BootstrapNewCluster, PeerOrdinals: e.PeerOrdinals, ForceNewClusterID: e.QuorumRecoveryID, TLSPeerOrdinals: e.TLSPeerOrdinals})
+		members = append(members, resources.MemberConfig{
+			Ordinal: e.Ordinal, BootstrapsNewCluster: e.BootstrapNewCluster, PeerOrdinals: e.PeerOrdinals,
+			ForceNewClusterID: e.QuorumRecoveryID, TLSPeerOrdinals: e.TLSPeerOrdinals,
+		})
 	}
-	return kube.WithContentHashAnnotation(r.newResourceBuilder(o).WithClusterToken(o.clusterToken()).ConfigMap(members, o.tlsModesInUse()...))
+	return kube.WithContentHashAnnotation(r.newResourceBuilder(o).WithClusterToken(o.clusterToken()).
+		ConfigMap(members, o.tlsModesInUse()...))
 }
 
 // tlsModesInUse returns the TLS modes of all member pods and of the pod template, which differ during a

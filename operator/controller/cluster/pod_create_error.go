@@ -19,9 +19,10 @@ func (r *Reconciler) podCreateError(ctx context.Context, o *observedCluster) (st
 			continue
 		}
 		pod := resources.PodName(o.cluster.Name, ordinal)
-		return kube.DiagnosePodRejection(ctx, r.APIReader, o.cluster.Namespace, "StatefulSet", o.statefulSet.Name, "pod "+pod, func(message string) bool {
-			return strings.Contains(message, " "+pod+" ")
-		})
+		return kube.DiagnosePodRejection(ctx, r.APIReader, o.cluster.Namespace, "StatefulSet", o.statefulSet.Name,
+			"pod "+pod, func(message string) bool {
+				return strings.Contains(message, " "+pod+" ")
+			})
 	}
 	return "", nil
 }

@@ -39,7 +39,9 @@ const MaxMembers = 7
 //
 // A PVC found by name is included only if a member's pod uses it or has used it. Until then, it may belong to
 // another application with the same name as the cluster.
-func MemberPVCs(ctx context.Context, reader, live client.Reader, cluster client.ObjectKey, count int, pods map[int]*corev1.Pod) (map[int]*corev1.PersistentVolumeClaim, error) {
+func MemberPVCs(
+	ctx context.Context, reader, live client.Reader, cluster client.ObjectKey, count int, pods map[int]*corev1.Pod,
+) (map[int]*corev1.PersistentVolumeClaim, error) {
 	list := &corev1.PersistentVolumeClaimList{}
 	if err := reader.List(ctx, list, memberListOptions(cluster)...); err != nil {
 		return nil, fmt.Errorf("list PVCs: %w", err)
@@ -91,7 +93,8 @@ func pvcOwnedByCluster(pvc *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreC
 func (o *observedCluster) isDeletedWithOrphanPolicy() bool {
 	c := o.cluster
 	return c.DeletionTimestamp != nil &&
-		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil)
+		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) ||
+			o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil)
 }
 
 // missingSelectorLabels returns the operator's selector labels that a member's PVC lacks. A PVC that the user

@@ -106,9 +106,11 @@ func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster
 	}
 	g := r.raftGroupBalancers.getOrCreate(o.cluster)
 	w := groups.State{
-		Now: o.now, MaxGroups: maxRaftGroups(o.cluster), VoterCount: o.voterCount(), FreeBytes: o.freeBytesForKeyspaceMove(), GroupsChangedAt: g.groupsChangedAt,
+		Now: o.now, MaxGroups: maxRaftGroups(o.cluster), VoterCount: o.voterCount(),
+		FreeBytes: o.freeBytesForKeyspaceMove(), GroupsChangedAt: g.groupsChangedAt,
 		HasUnreadyMembers: o.allMembersReadyCondition().Status != metav1.ConditionTrue,
-		ClusterChanging:   d.Reason != plan.ReasonFullyReconciled || len(d.SpecProblems) > 0 || o.upToDateCondition().Status != metav1.ConditionTrue,
+		ClusterChanging: d.Reason != plan.ReasonFullyReconciled || len(d.SpecProblems) > 0 ||
+			o.upToDateCondition().Status != metav1.ConditionTrue,
 	}
 	if w.HasUnreadyMembers || w.ClusterChanging {
 		// Discard the load measurement, because the load may be different after the cluster has finished
@@ -195,7 +197,8 @@ func (r *Reconciler) addRaftGroup(ctx context.Context, o *observedCluster, g *ra
 	}
 	g.latestLoad.Groups = append(g.latestLoad.Groups, groups.GroupLoad{ID: id})
 	o.raftGroupsStatus.Count = int32(len(g.latestLoad.Groups))
-	r.recordRaftGroupChange(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.SourceGroupID))
+	r.recordRaftGroupChange(ctx, o, g, d,
+		fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.SourceGroupID))
 }
 
 // moveKeyspace asks the members to move a keyspace to another Raft group, or polls a move that is in
@@ -204,7 +207,8 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *ra
 	d := *g.activeKeyspaceMove
 	err := o.memberClient.MoveKeyspace(ctx, o.voterEndpoints(), d.KeyspaceName, d.TargetGroupID)
 	justStarted := errors.Is(err, member.ErrKeyspaceMoveStarted)
-	if errors.Is(err, member.ErrKeyspaceMoving) && !(justStarted && g.keyspaceMoveAccepted) && o.now.Before(g.keyspaceMoveStartedAt.Add(keyspaceMoveTimeout)) {
+	if errors.Is(err, member.ErrKeyspaceMoving) && !(justStarted && g.keyspaceMoveAccepted) &&
+		o.now.Before(g.keyspaceMoveStartedAt.Add(keyspaceMoveTimeout)) {
 		g.keyspaceMoveAccepted = g.keyspaceMoveAccepted || justStarted
 		return
 	}
@@ -225,10 +229,13 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *ra
 			k.GroupID = d.TargetGroupID
 		}
 	}
-	r.recordRaftGroupChange(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.KeyspaceName, d.SourceGroupID, d.TargetGroupID))
+	r.recordRaftGroupChange(ctx, o, g, d,
+		fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.KeyspaceName, d.SourceGroupID, d.TargetGroupID))
 }
 
-func (r *Reconciler) recordRaftGroupChange(ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision, message string) {
+func (r *Reconciler) recordRaftGroupChange(
+	ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision, message string,
+) {
 	g.groupsChangedAt = o.now
 	o.raftGroupsStatus.LastChange, o.raftGroupsStatus.LastChangeTime = message, ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
@@ -237,14 +244,16 @@ func (r *Reconciler) recordRaftGroupChange(ctx context.Context, o *observedClust
 
 func (r *Reconciler) recordRaftGroupChangeFailure(ctx context.Context, o *observedCluster, d groups.Decision, err error) {
 	ctrl.LoggerFrom(ctx).Info("step failed", "step", string(d.Action), "reason", d.Reason, "error", err.Error())
-	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s; this step failed: %v", d.Message, err)
+	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action),
+		"%s; this step failed: %v", d.Message, err)
 }
 
 // setRaftGroupsStatus sets the reason and message in status.groups. To avoid needless status updates, it does
 // not replace the result of the last load measurement with "measuring", nor one measurement error with
 // another.
 func (o *observedCluster) setRaftGroupsStatus(reason, message string) {
-	if reason == groups.ReasonMeasuringLoad && groups.IsNoChangeReason(o.raftGroupsStatus.Reason) || reason == reasonRaftGroupLoadUnknown && o.raftGroupsStatus.Reason == reason {
+	if reason == groups.ReasonMeasuringLoad && groups.IsNoChangeReason(o.raftGroupsStatus.Reason) ||
+		reason == reasonRaftGroupLoadUnknown && o.raftGroupsStatus.Reason == reason {
 		return
 	}
 	o.raftGroupsStatus.Reason, o.raftGroupsStatus.Message = reason, message

@@ -31,20 +31,30 @@ func TestMoveKeyspace(t *testing.T) {
 		calls   int
 		moved   bool
 	}{
-		"at once":                        {[]error{nil}, 1, true},
-		"after a while":                  {[]error{member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, member.ErrKeyspaceMoving, nil}, 4, true},
-		"after the move of somebody":     {[]error{member.ErrKeyspaceMoving, member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, nil}, 4, true},
-		"without success":                {[]error{member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, member.ErrKeyspaceMoveStarted}, 3, false},
+		"at once": {[]error{nil}, 1, true},
+		"after a while": {
+			[]error{member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, member.ErrKeyspaceMoving, nil}, 4, true,
+		},
+		"after the move of somebody": {
+			[]error{member.ErrKeyspaceMoving, member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, nil}, 4, true,
+		},
+		"without success": {
+			[]error{member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, member.ErrKeyspaceMoveStarted}, 3, false,
+		},
 		"without success, and an answer": {[]error{member.ErrKeyspaceMoveStarted, context.Canceled}, 2, false},
 	} {
 		access, r := &fakeMover{answers: c.answers}, &Reconciler{EventRecorder: events.NewFakeRecorder(9)}
 		began := time.Now()
 		g := &raftGroupBalancer{
-			latestLoad:         &groups.LoadMeasurement{Keyspaces: []groups.KeyspaceLoad{{Name: "a", GroupID: 1}}},
-			activeKeyspaceMove: &groups.Decision{Action: groups.MoveKeyspace, KeyspaceName: "a", SourceGroupID: 1, TargetGroupID: 2}, keyspaceMoveStartedAt: began,
+			latestLoad:            &groups.LoadMeasurement{Keyspaces: []groups.KeyspaceLoad{{Name: "a", GroupID: 1}}},
+			activeKeyspaceMove:    &groups.Decision{Action: groups.MoveKeyspace, KeyspaceName: "a", SourceGroupID: 1, TargetGroupID: 2},
+			keyspaceMoveStartedAt: began,
 		}
 		for pass := 0; g.activeKeyspaceMove != nil && pass < 20; pass++ {
-			o := &observedCluster{now: began.Add(time.Duration(pass) * time.Minute), cluster: testCluster(), memberClient: access, raftGroupsStatus: &v1alpha1.GroupsStatus{}}
+			o := &observedCluster{
+				now: began.Add(time.Duration(pass) * time.Minute), cluster: testCluster(), memberClient: access,
+				raftGroupsStatus: &v1alpha1.GroupsStatus{},
+			}
 			r.moveKeyspace(t.Context(), o, g)
 		}
 		if access.calls != c.calls || g.keyspacesWithFailedMove["a"] == c.moved {

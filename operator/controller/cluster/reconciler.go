@@ -124,7 +124,8 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapSecretToClusters)).
 		WatchesRawSource(r.optionalCache.EventSource(policies, mapObjectToCluster)).
 		WatchesRawSource(r.optionalCache.EventSource(endpoints, mapObjectToCluster)).
-		WatchesRawSource(r.optionalCache.EventSource(&v1alpha1.MetaStoreKeyspace{}, mapKeyspaceToCluster, predicate.GenerationChangedPredicate{})).
+		WatchesRawSource(r.optionalCache.EventSource(&v1alpha1.MetaStoreKeyspace{}, mapKeyspaceToCluster,
+			predicate.GenerationChangedPredicate{})).
 		WithOptions(r.RequeueIntervals.ControllerOptions(r.MaxConcurrentReconciles)).
 		Complete(r)
 }
@@ -139,7 +140,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		if client.IgnoreNotFound(err) != nil {
 			return ctrl.Result{}, err
 		}
-		if err = errors.Join(r.removePodFinalizers(ctx, req.NamespacedName), r.removePVCFinalizers(ctx, req.NamespacedName)); isTransientError(err) {
+		if err = errors.Join(r.removePodFinalizers(ctx, req.NamespacedName),
+			r.removePVCFinalizers(ctx, req.NamespacedName)); isTransientError(err) {
 			return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 		}
 		return ctrl.Result{}, err
@@ -190,7 +192,9 @@ func (r *Reconciler) requeueResult(o *observedCluster, d plan.Decision, actErr e
 	case d.Reason == v1alpha1.ReasonDeleting:
 		return ctrl.Result{}, nil
 	case d.IsWaiting() && !d.IsWaitOverdue(o.now):
-		return ctrl.Result{RequeueAfter: min(r.RequeueIntervals.WaitingPollInterval, max(r.RequeueIntervals.DelayAfterChange, d.WaitDeadline.Sub(o.now)))}, nil
+		return ctrl.Result{
+			RequeueAfter: min(r.RequeueIntervals.WaitingPollInterval, max(r.RequeueIntervals.DelayAfterChange, d.WaitDeadline.Sub(o.now))),
+		}, nil
 	case d.IsWaiting(), o.raftGroupChangePending(), o.replica.IsChanging():
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil
 	}

@@ -31,13 +31,16 @@ func IsRecoveringQuorum(pvc *corev1.PersistentVolumeClaim) bool {
 func (o *observedCluster) fillQuorumRecoveryState() {
 	w := &o.plannerState
 	requests := o.completedRequestIDs()
-	w.QuorumRecoveryApproved, w.NextRecoveryApprovalValue = IsQuorumRecoveryApproved(o.cluster, requests), UnusedQuorumRecoveryApproval(o.cluster, requests)
-	w.QuorumRecoveryApprovalUsed = slices.Contains(requests, QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
+	w.QuorumRecoveryApproved, w.NextRecoveryApprovalValue =
+		IsQuorumRecoveryApproved(o.cluster, requests), UnusedQuorumRecoveryApproval(o.cluster, requests)
+	w.QuorumRecoveryApprovalUsed = slices.Contains(requests,
+		QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
 	w.SurvivorsByOrdinal = map[int]plan.SurvivorRaftState{}
 	for ordinal := range o.podsByOrdinal {
 		s, ok := o.reportedMemberStatus(ordinal)
 		recorded := w.VolumesByOrdinal[ordinal].MemberID
-		if !ok || s.IsLearner || recorded != 0 && (recorded != plan.MemberID(s.ID) || w.VolumesByOrdinal[ordinal].ClusterID != s.ClusterID) {
+		if !ok || s.IsLearner ||
+			recorded != 0 && (recorded != plan.MemberID(s.ID) || w.VolumesByOrdinal[ordinal].ClusterID != s.ClusterID) {
 			continue
 		}
 		survivor := plan.SurvivorRaftState{
@@ -134,8 +137,10 @@ func (r *Reconciler) removeQuorumRecoveryApproval(ctx context.Context, o *observ
 	})
 	if i >= 0 {
 		annotations := map[string]any{}
-		AnnotateCompletedRequests(annotations, append(o.completedRequestIDs(), QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
-		if err := r.patchPVC(ctx, o.pvcsByOrdinal[o.plannerState.Members[i].Ordinal], map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
+		AnnotateCompletedRequests(annotations,
+			append(o.completedRequestIDs(), QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
+		if err := r.patchPVC(ctx, o.pvcsByOrdinal[o.plannerState.Members[i].Ordinal],
+			map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
 			return err
 		}
 	}
@@ -143,6 +148,7 @@ func (r *Reconciler) removeQuorumRecoveryApproval(ctx context.Context, o *observ
 	if err != nil {
 		return err
 	}
-	err = r.Client.Patch(ctx, o.cluster.DeepCopy(), client.RawPatch("application/merge-patch+json", body), client.FieldOwner(resources.FieldManager))
+	err = r.Client.Patch(ctx, o.cluster.DeepCopy(), client.RawPatch("application/merge-patch+json", body),
+		client.FieldOwner(resources.FieldManager))
 	return client.IgnoreNotFound(err)
 }

@@ -100,7 +100,8 @@ func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observedCluster,
 	if restoreObj != nil && meta.IsStatusConditionTrue(restoreObj.Status.Conditions, v1alpha1.ConditionFailed) {
 		w.BootstrapRestoreError = meta.FindStatusCondition(restoreObj.Status.Conditions, v1alpha1.ConditionFailed).Message
 	}
-	restored := isClusterTokenFromRestore(restoreObj, token) || restoreObj != nil && slices.Contains(o.completedRequestIDs(), RestoreRequestID(restoreObj))
+	restored := isClusterTokenFromRestore(restoreObj, token) ||
+		restoreObj != nil && slices.Contains(o.completedRequestIDs(), RestoreRequestID(restoreObj))
 	w.HasPreviousClusterData = w.Bootstrapped && !restored
 	return nil
 }
@@ -143,7 +144,8 @@ func (o *observedCluster) clusterToken() string {
 	}
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
 		c := o.pvcsByOrdinal[ordinal]
-		if t := c.Annotations[resources.AnnotationClusterToken]; t != "" && c.Annotations[annotationMemberID] != "" && c.DeletionTimestamp == nil {
+		if t := c.Annotations[resources.AnnotationClusterToken]; t != "" && c.Annotations[annotationMemberID] != "" &&
+			c.DeletionTimestamp == nil {
 			return t
 		}
 	}

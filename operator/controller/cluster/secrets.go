@@ -31,7 +31,9 @@ func (r *Reconciler) getSecret(ctx context.Context, o *observedCluster, name str
 
 // getUserProvidedSecret returns the Secret that a field of the spec references. If the Secret cannot be used,
 // it reports a problem and returns nil.
-func (r *Reconciler) getUserProvidedSecret(ctx context.Context, o *observedCluster, ref *v1alpha1.SecretRef, field string, problems *firstProblemRecorder) (*corev1.Secret, error) {
+func (r *Reconciler) getUserProvidedSecret(
+	ctx context.Context, o *observedCluster, ref *v1alpha1.SecretRef, field string, problems *firstProblemRecorder,
+) (*corev1.Secret, error) {
 	s, err := r.getSecret(ctx, o, ref.Name)
 	switch {
 	case err != nil:
@@ -51,7 +53,9 @@ func (r *Reconciler) getUserProvidedSecret(ctx context.Context, o *observedClust
 //
 // If the name is taken by a Secret that the operator does not manage, actualName is empty and the conflict is
 // added to problems. Adopting that Secret would cause it to be deleted with the cluster.
-func (r *Reconciler) getManagedSecret(ctx context.Context, o *observedCluster, name string, problems *firstProblemRecorder) (s *corev1.Secret, actualName string, err error) {
+func (r *Reconciler) getManagedSecret(
+	ctx context.Context, o *observedCluster, name string, problems *firstProblemRecorder,
+) (s *corev1.Secret, actualName string, err error) {
 	s, actualName, err = kube.GetClusterSecret(ctx, r.APIReader, o.cluster, name)
 	if s == nil || err != nil {
 		return nil, actualName, err
@@ -72,7 +76,8 @@ func (r *Reconciler) getManagedSecret(ctx context.Context, o *observedCluster, n
 func (r *Reconciler) queueSecretLabelRepair(o *observedCluster, s *corev1.Secret) {
 	data, annotations := kube.OperatorOwnedSecretContent(s)
 	desired := r.newResourceBuilder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
-	desired.Annotations, desired.OwnerReferences = annotations, nil // queueSecretForApply copies the owner references from the existing Secret
+	// queueSecretForApply copies the owner references from the existing Secret.
+	desired.Annotations, desired.OwnerReferences = annotations, nil
 	o.ownerRefsBySecretName[s.Name] = s.OwnerReferences
 	if kube.FirstUnownedFieldPath(desired, s) != "" {
 		o.queueSecretForApply(desired)

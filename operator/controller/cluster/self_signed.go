@@ -27,7 +27,8 @@ func (r *Reconciler) selfSignedMemberCert(ctx context.Context, o *observedCluste
 	existing := o.tls.mountedCertsByRole[e]
 	names := r.certificateDNSNames(o, e)
 	commonName, usage := o.certSubjectAndKeyUsages(e)
-	if pki.IsSignedBy(existing.Cert, ca.Cert) && !pki.NeedsRenewal(existing.Cert, o.now, names...) && existing.KeyMatchesCert() && pki.HasUsages(existing.Cert, usage) {
+	if pki.IsSignedBy(existing.Cert, ca.Cert) && !pki.NeedsRenewal(existing.Cert, o.now, names...) &&
+		existing.KeyMatchesCert() && pki.HasUsages(existing.Cert, usage) {
 		return &pki.KeyPair{CABundle: ca.Cert, Cert: existing.Cert, Key: existing.Key}, nil
 	}
 	issued, err := pki.IssueCertificate(ca, pki.CertRequest{
@@ -47,7 +48,8 @@ func (r *Reconciler) ensureCA(ctx context.Context, o *observedCluster, e resourc
 	if t.caSecret == nil {
 		var actualName string
 		var err error
-		if t.caSecret, actualName, err = r.getManagedSecret(ctx, o, resources.CASecretName(o.cluster.Name), &t.firstProblemRecorder); actualName == "" || err != nil {
+		if t.caSecret, actualName, err = r.getManagedSecret(ctx, o, resources.CASecretName(o.cluster.Name),
+			&t.firstProblemRecorder); actualName == "" || err != nil {
 			return pki.KeyPair{}, err
 		}
 	}
@@ -68,7 +70,8 @@ func (r *Reconciler) ensureCA(ctx context.Context, o *observedCluster, e resourc
 		next = map[string][]byte{}
 	}
 	next[e.CACertDataKey()], next[string(e)+"-ca.key"] = generated.Cert, generated.Key
-	o.queueSecretForApply(r.newResourceBuilder(o).Secret(resources.CASecretName(o.cluster.Name), corev1.SecretTypeOpaque, next, secretResourceVersion(t.caSecret)))
+	o.queueSecretForApply(r.newResourceBuilder(o).
+		Secret(resources.CASecretName(o.cluster.Name), corev1.SecretTypeOpaque, next, secretResourceVersion(t.caSecret)))
 	return pki.KeyPair{}, nil
 }
 
@@ -100,7 +103,8 @@ func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluste
 	}
 	// A merge patch replaces the whole list, so it must fail if the object has changed since it was read.
 	// Otherwise it could undo another client's change to the list.
-	err := kube.PatchIfUIDMatches(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
+	err := kube.PatchIfUIDMatches(ctx, r.Client, s,
+		map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
 	if err != nil && !kube.IsStaleReadError(err) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
 			"Secret %s may be deleted before the PVCs, because its owners cannot be set: %v", s.Name, err)

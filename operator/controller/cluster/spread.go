@@ -30,10 +30,12 @@ func (o *observedCluster) membersSpreadCondition() (c metav1.Condition, ok bool)
 	}
 	switch pods := byNode[fullest]; {
 	case len(pods) > members/2:
-		return kube.FalseCondition(v1alpha1.ReasonMajorityOnOneNode, fmt.Sprintf("node %s runs %d of %d members (%s), so quorum is lost if it fails; see spec.requiredSpread",
-			fullest, len(pods), members, strings.Join(pods, ", "))), true
+		return kube.FalseCondition(v1alpha1.ReasonMajorityOnOneNode,
+			fmt.Sprintf("node %s runs %d of %d members (%s), so quorum is lost if it fails; see spec.requiredSpread",
+				fullest, len(pods), members, strings.Join(pods, ", "))), true
 	case scheduled < members:
-		return kube.UnknownCondition(v1alpha1.ReasonMembersNotScheduled, fmt.Sprintf("%d of %d members are scheduled", scheduled, members)), true
+		return kube.UnknownCondition(v1alpha1.ReasonMembersNotScheduled,
+			fmt.Sprintf("%d of %d members are scheduled", scheduled, members)), true
 	}
 	return kube.TrueCondition(v1alpha1.ReasonNoMajorityOnOneNode, "quorum survives the failure of any one node"), true
 }

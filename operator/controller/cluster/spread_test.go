@@ -28,7 +28,9 @@ func TestMembersSpread(t *testing.T) {
 		o := &observedCluster{cluster: testCluster(), podsByOrdinal: map[int]*corev1.Pod{}}
 		o.cluster.Spec.Replicas = c.replicas
 		for i, node := range c.nodes {
-			o.podsByOrdinal[i] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("x-", i)}, Spec: corev1.PodSpec{NodeName: strings.Trim(string(node), "-")}}
+			o.podsByOrdinal[i] = &corev1.Pod{
+				ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("x-", i)}, Spec: corev1.PodSpec{NodeName: strings.Trim(string(node), "-")},
+			}
 		}
 		got := "absent"
 		if condition, ok := o.membersSpreadCondition(); ok {

@@ -225,10 +225,13 @@ func (o *observedCluster) operationStatus(d plan.Decision, actErr error) *v1alph
 // something past its deadline, part of the spec cannot be applied, or the API server rejects a step.
 func (o *observedCluster) stalledConditionReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
 	var status apierrors.APIStatus
-	d.SpecProblems = slices.DeleteFunc(slices.Clone(d.SpecProblems), func(b plan.SpecProblem) bool { return o.now.Before(b.GracePeriodEnd) })
+	d.SpecProblems = slices.DeleteFunc(slices.Clone(d.SpecProblems), func(b plan.SpecProblem) bool {
+		return o.now.Before(b.GracePeriodEnd)
+	})
 	switch {
 	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
-		return v1alpha1.ReasonActionRefused, fmt.Sprintf("%s; the API server rejected this step: %s", d.Message, status.Status().Message), true
+		return v1alpha1.ReasonActionRefused, fmt.Sprintf("%s; the API server rejected this step: %s", d.Message,
+			status.Status().Message), true
 	case len(d.SpecProblems) > 0 && d.SpecProblems[0].IsLikelyRootCause:
 		return d.SpecProblems[0].Reason, d.SpecProblems[0].Message, true
 	case d.IsWaitOverdue(o.now):

@@ -58,7 +58,8 @@ func (o *observedCluster) storageClassDiffers(class *string) bool {
 func (o *observedCluster) claimTemplateDiffers() bool {
 	for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
 		if t.Name == resources.DataVolumeName {
-			return t.Spec.Resources.Requests.Storage().Cmp(o.clusterWithExpandedStorage.Spec.Storage.Size) < 0 || o.storageClassDiffers(t.Spec.StorageClassName)
+			return t.Spec.Resources.Requests.Storage().Cmp(o.clusterWithExpandedStorage.Spec.Storage.Size) < 0 ||
+				o.storageClassDiffers(t.Spec.StorageClassName)
 		}
 	}
 	return false
@@ -164,9 +165,11 @@ func (o *observedCluster) storageHealthyCondition() metav1.Condition {
 	for _, ordinal := range sortedOrdinals(o.plannerState.PodsByOrdinal) {
 		switch o.plannerState.PodsByOrdinal[ordinal].PendingRestartReason {
 		case plan.RestartForFileSystemResize:
-			return kube.TrueCondition(v1alpha1.ReasonFileSystemResizePending, fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
+			return kube.TrueCondition(v1alpha1.ReasonFileSystemResizePending,
+				fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
 		case plan.RestartForOfflineExpansion:
-			return kube.TrueCondition(v1alpha1.ReasonOfflineExpansionPending, fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
+			return kube.TrueCondition(v1alpha1.ReasonOfflineExpansionPending,
+				fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
 		}
 	}
 	return kube.TrueCondition(v1alpha1.ReasonNoAlarms, "no alarm is active and no volume is full")

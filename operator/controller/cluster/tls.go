@@ -60,7 +60,8 @@ func (o *observedCluster) needsTLS() bool {
 	if o.cluster.Spec.TLS != nil || o.cluster.Status.TLS != nil {
 		return true
 	}
-	return o.statefulSet != nil && resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations) != resources.TLSModesFromAnnotations(nil)
+	return o.statefulSet != nil &&
+		resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations) != resources.TLSModesFromAnnotations(nil)
 }
 
 // desiredTLSModes returns the TLS modes from the spec. A mode that the spec does not set is empty.
@@ -105,7 +106,8 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 	}
 	t := &o.tls
 	var err error
-	if t.mountedSecret, t.mountedSecretName, err = r.getManagedSecret(ctx, o, resources.MemberTLSSecretName(o.cluster.Name), &t.firstProblemRecorder); t.mountedSecretName == "" || err != nil {
+	if t.mountedSecret, t.mountedSecretName, err = r.getManagedSecret(ctx, o,
+		resources.MemberTLSSecretName(o.cluster.Name), &t.firstProblemRecorder); t.mountedSecretName == "" || err != nil {
 		return err
 	}
 	for _, e := range mountedCertRoles {
@@ -152,7 +154,9 @@ func mountedCertsFromSecret(s *corev1.Secret, e resources.CertRole) pki.Deployed
 	if s == nil {
 		return pki.DeployedKeyPair{}
 	}
-	p := pki.DeployedKeyPair{KeyPair: pki.KeyPair{CABundle: s.Data[e.CACertDataKey()], Cert: s.Data[e.CertDataKey()], Key: s.Data[e.PrivateKeyDataKey()]}}
+	p := pki.DeployedKeyPair{
+		KeyPair: pki.KeyPair{CABundle: s.Data[e.CACertDataKey()], Cert: s.Data[e.CertDataKey()], Key: s.Data[e.PrivateKeyDataKey()]},
+	}
 	if at, err := time.Parse(time.RFC3339, s.Annotations[certUpdatedAtAnnotationPrefix+string(e)]); err == nil {
 		p.ChangedAt = at
 	}
@@ -300,9 +304,10 @@ func (t *tlsState) clientTLSConfig(now time.Time) (*tls.Config, error) {
 // toPlannerTLS converts the observed TLS state to the planner's input.
 func (o *observedCluster) toPlannerTLS() plan.TLSState {
 	return plan.TLSState{
-		DesiredModes: desiredTLSModes(o.cluster), CertificateProblem: o.tls.problemMessage, CertIssuanceDeadline: o.tls.certIssuanceDeadline,
-		ClientCertReady: !o.tls.mountedCertsByRole[resources.RoleClient].IsEmpty() && (!o.needsAdminCA() || o.adminCAMounted()),
-		PeerCertReady:   !o.tls.mountedCertsByRole[resources.RolePeer].IsEmpty(),
+		DesiredModes: desiredTLSModes(o.cluster), CertificateProblem: o.tls.problemMessage,
+		CertIssuanceDeadline: o.tls.certIssuanceDeadline,
+		ClientCertReady:      !o.tls.mountedCertsByRole[resources.RoleClient].IsEmpty() && (!o.needsAdminCA() || o.adminCAMounted()),
+		PeerCertReady:        !o.tls.mountedCertsByRole[resources.RolePeer].IsEmpty(),
 	}
 }
 

@@ -29,7 +29,9 @@ func (o *observedCluster) tlsStatus() *v1alpha1.TLSStatus {
 	if o.cluster.Spec.TLS == nil && !o.anyPodUsesTLS() {
 		return nil
 	}
-	s := &v1alpha1.TLSStatus{Modes: resources.TLSModesFromAnnotations(nil), Certificates: o.tls.certificateStatuses(), Administrators: o.adminCAEnforced()}
+	s := &v1alpha1.TLSStatus{
+		Modes: resources.TLSModesFromAnnotations(nil), Certificates: o.tls.certificateStatuses(), Administrators: o.adminCAEnforced(),
+	}
 	if o.statefulSet != nil {
 		s.Modes = resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations)
 	}
@@ -95,7 +97,9 @@ func (r *Reconciler) reportCertificateExpiry(o *observedCluster, updated *v1alph
 	}
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionTLSReady)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionTLSReady)
-	if current != nil && (current.Reason == v1alpha1.ReasonCertificateExpiring || current.Reason == v1alpha1.ReasonCertificateExpired) && (previous == nil || stripCauseFromMessage(previous.Message) != stripCauseFromMessage(current.Message)) {
+	if current != nil && (current.Reason == v1alpha1.ReasonCertificateExpiring ||
+		current.Reason == v1alpha1.ReasonCertificateExpired) &&
+		(previous == nil || stripCauseFromMessage(previous.Message) != stripCauseFromMessage(current.Message)) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Certificates", "%s", current.Message)
 	}
 }
@@ -116,17 +120,21 @@ func (o *observedCluster) tlsReadyCondition() (c metav1.Condition, ok bool) {
 	expiry := expiring.NotAfter.UTC().Format(time.RFC3339)
 	switch {
 	case expiring.Name != "" && !o.now.Before(expiring.NotAfter.Time):
-		return kube.FalseCondition(v1alpha1.ReasonCertificateExpired, fmt.Sprintf("the certificate %q expired at %s%s", expiring.Name, expiry, o.formatTLSProblemSuffix())), true
+		return kube.FalseCondition(v1alpha1.ReasonCertificateExpired,
+			fmt.Sprintf("the certificate %q expired at %s%s", expiring.Name, expiry, o.formatTLSProblemSuffix())), true
 	case o.tls.problemMessage != "":
 		return kube.FalseCondition(v1alpha1.ReasonCertificatesMissing, o.tls.problemMessage), true
 	case o.statefulSet == nil || slices.ContainsFunc(o.tlsModesInUse(), func(m v1alpha1.TLSModes) bool { return m != desired }):
-		return kube.FalseCondition(v1alpha1.ReasonTLSModesDiffer, fmt.Sprintf("switching the members to client TLS mode %s and peer TLS mode %s", desired.Client, desired.Peer)), true
+		return kube.FalseCondition(v1alpha1.ReasonTLSModesDiffer,
+			fmt.Sprintf("switching the members to client TLS mode %s and peer TLS mode %s", desired.Client, desired.Peer)), true
 	case expiring.Name != "":
-		return kube.TrueCondition(v1alpha1.ReasonCertificateExpiring, fmt.Sprintf("the certificate %q expires at %s and has not been renewed", expiring.Name, expiry)), true
+		return kube.TrueCondition(v1alpha1.ReasonCertificateExpiring,
+			fmt.Sprintf("the certificate %q expires at %s and has not been renewed", expiring.Name, expiry)), true
 	}
 	message := "members use client TLS mode " + string(desired.Client) + " and peer TLS mode " + string(desired.Peer)
 	if name := resources.ClientSecretName(o.cluster.Name); o.tls.clientSecretName != "" && o.tls.clientSecretName != name {
-		message += fmt.Sprintf("; the client credentials are in Secret %s, because %s belongs to another cluster", o.tls.clientSecretName, name)
+		message += fmt.Sprintf("; the client credentials are in Secret %s, because %s belongs to another cluster",
+			o.tls.clientSecretName, name)
 	}
 	return kube.TrueCondition(v1alpha1.ReasonCertificatesValid, message), true
 }

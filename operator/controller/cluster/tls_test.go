@@ -60,7 +60,8 @@ func (f *tlsFixture) settle() *observedCluster {
 		if len(o.objectNamesInApplyOrder) == 0 {
 			return o
 		}
-		if err := kube.ServerSideApply(f.t.Context(), f.client, f.client, o.objectsToApplyByName[o.objectNamesInApplyOrder[0]], ""); err != nil {
+		if err := kube.ServerSideApply(f.t.Context(), f.client, f.client,
+			o.objectsToApplyByName[o.objectNamesInApplyOrder[0]], ""); err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -115,7 +116,10 @@ func TestUserSecretReplacesOwnCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request := pki.CertRequest{SubjectAltNames: resources.ServerCertDNSNames(f.cluster, resources.RoleClient, "kube.test"), Usages: requiredKeyUsages(resources.RolePeer)}
+	request := pki.CertRequest{
+		SubjectAltNames: resources.ServerCertDNSNames(f.cluster, resources.RoleClient, "kube.test"),
+		Usages:          requiredKeyUsages(resources.RolePeer),
+	}
 	pair, err := pki.IssueCertificate(ca, request, 90*time.Hour, f.now)
 	if err != nil {
 		t.Fatal(err)
@@ -152,7 +156,8 @@ func TestForeignCASecretIsNotAdopted(t *testing.T) {
 	f := newTLSFixture(t)
 	foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
 	f.create(foreign)
-	if got := f.settle().toPlannerTLS().CertificateProblem; !strings.HasPrefix(got, "Secret x-ca already exists and is not managed by the operator") {
+	if got := f.settle().toPlannerTLS().CertificateProblem; !strings.HasPrefix(got,
+		"Secret x-ca already exists and is not managed by the operator") {
 		t.Errorf("got the problem %q", got)
 	}
 	if err := f.client.Delete(t.Context(), foreign, client.Preconditions{ResourceVersion: &foreign.ResourceVersion}); err != nil {
@@ -176,7 +181,9 @@ func TestSecretNameCollisionBetweenClusters(t *testing.T) {
 			t.Fatalf("cluster %s cannot start: %+v", name, got)
 		}
 	}
-	for name, want := range map[string]string{"x-client-tls": "x-client", "x.client-tls": "x", "y-client-tls": "y", "y-client.tls": "y-client"} {
+	for name, want := range map[string]string{
+		"x-client-tls": "x-client", "x.client-tls": "x", "y-client-tls": "y", "y-client.tls": "y-client",
+	} {
 		s := &corev1.Secret{}
 		if err := f.client.Get(t.Context(), client.ObjectKey{Namespace: "ns", Name: name}, s); err != nil {
 			t.Fatal(err)
@@ -200,7 +207,8 @@ func TestSecretNameCollisionBetweenClusters(t *testing.T) {
 	if got := mounted(); got != "y-client.tls" {
 		t.Errorf("y-client mounts %s", got)
 	}
-	if err := f.client.Delete(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "y-client-tls"}}); err != nil {
+	if err := f.client.Delete(t.Context(),
+		&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "y-client-tls"}}); err != nil {
 		t.Fatal(err)
 	}
 	if got := mounted(); got != "y-client.tls" {

@@ -17,7 +17,8 @@ import (
 func (o *observedCluster) countMembersWithDesiredTuning() (matching int32, difference string) {
 	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
 		s, ok := o.reportedMemberStatus(ordinal)
-		if !ok || s.EffectiveTuningJSON == "" || o.plannerState.StatefulSet == nil || o.plannerState.PodsByOrdinal[ordinal].ControllerRevision != o.plannerState.StatefulSet.UpdateRevision {
+		if !ok || s.EffectiveTuningJSON == "" || o.plannerState.StatefulSet == nil ||
+			o.plannerState.PodsByOrdinal[ordinal].ControllerRevision != o.plannerState.StatefulSet.UpdateRevision {
 			continue
 		}
 		switch d := describeTuningMismatch(o.effectiveTuning, s.EffectiveTuningJSON); {

@@ -39,7 +39,10 @@ func TestSettingsDifference(t *testing.T) {
 	}{
 		{"the same, as a server writes it", tell(func(e *v1alpha1.EffectiveTuning) { e.RocksDB.Compression = "lz4" }), ""},
 		{"another quota is told elsewhere", tell(func(e *v1alpha1.EffectiveTuning) { e.QuotaBackendBytes++ }), ""},
-		{"another cache", tell(func(e *v1alpha1.EffectiveTuning) { e.RocksDB.BlockCacheBytes = 7 }), "rocksdb.blockCacheBytes 7 instead of 268435456"},
+		{
+			"another cache", tell(func(e *v1alpha1.EffectiveTuning) { e.RocksDB.BlockCacheBytes = 7 }),
+			"rocksdb.blockCacheBytes 7 instead of 268435456",
+		},
 		{"another heap", tell(func(e *v1alpha1.EffectiveTuning) { e.GoMemLimitBytes = 7 }), "goMemLimitBytes 7 instead of"},
 		{"another engine", tell(func(e *v1alpha1.EffectiveTuning) { e.RocksDB = nil }), "rocksdb.blockCacheBytes  instead of"},
 		{"no JSON", "{", "cannot be parsed"},

@@ -29,7 +29,10 @@ type upgradeState struct {
 // the cluster fully matches its spec; this way, a rollback that was just requested takes precedence.
 func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d plan.Decision) upgradeState {
 	if versions := slices.Compact(o.sortedMemberVersions()); len(versions) > 1 {
-		return upgradeState{upgradeFinishedCondition: kube.FalseCondition(v1alpha1.ReasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
+		return upgradeState{
+			upgradeFinishedCondition: kube.FalseCondition(v1alpha1.ReasonMixedVersions,
+				"the members run different versions: "+strings.Join(versions, ", ")),
+		}
 	}
 	if d.Step.Action != plan.NoAction || o.allMembersReadyCondition().Status != metav1.ConditionTrue {
 		return upgradeState{}
@@ -72,11 +75,16 @@ func specApprovesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
 
 func unfinishedUpgradeState(l member.FeatureLevels, advice string) upgradeState {
 	return upgradeState{l.ClusterLevel, kube.FalseCondition(v1alpha1.ReasonRollbackPossible,
-		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.ClusterLevel, l.MaxSupportedLevel, advice))}
+		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.ClusterLevel,
+			l.MaxSupportedLevel, advice))}
 }
 
 func upgradeFinishedState(level uint32) upgradeState {
-	return upgradeState{level, kube.TrueCondition(v1alpha1.ReasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
+	return upgradeState{
+		level,
+		kube.TrueCondition(v1alpha1.ReasonUpgradeFinished,
+			fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level)),
+	}
 }
 
 // setUpgradeStatus adds the feature level and the condition UpgradeFinished to a status.

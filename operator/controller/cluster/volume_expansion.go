@@ -52,7 +52,8 @@ func (o *observedCluster) fillVolumeExpansionState(timeout time.Duration) {
 		case ok && needsRestartToResize(pvc, p.CreatedAt, o.now, timeout):
 			p.PendingRestartReason = plan.RestartForFileSystemResize
 		case ok && !anyFailed && needsOfflineExpansion(pvc, stoppedForExpansion) &&
-			!v.Terminating && (p.ExitCode == plan.ExitCodeVolumeFull || !willBeReplaced && (stoppedForExpansion || p.Ready && toleratesDowntime)):
+			!v.Terminating &&
+			(p.ExitCode == plan.ExitCodeVolumeFull || !willBeReplaced && (stoppedForExpansion || p.Ready && toleratesDowntime)):
 			p.PendingRestartReason = plan.RestartForOfflineExpansion
 		}
 		v.ExpansionStuck = o.volumeExpansionProblem(pvc, p) != ""
@@ -67,7 +68,8 @@ func (o *observedCluster) fillVolumeExpansionState(timeout time.Duration) {
 // the pod is recreated. It is true only for a pod created before the expansion, so that no pod is restarted
 // twice.
 func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, timeout time.Duration) bool {
-	pending, failed := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
+	pending, failed := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), pvcCondition(c,
+		corev1.PersistentVolumeClaimNodeResizeError)
 	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= timeout &&
 		// Restarting the pod helps only if the resize failed because the volume was in use. The kubelet
 		// retries after other errors by itself.
@@ -108,7 +110,8 @@ func (o *observedCluster) volumeExpansionProblem(c *corev1.PersistentVolumeClaim
 		case failed == nil && o.now.Before(lastAppliedAt(c, o.now).Add(expansionProgressTimeout)):
 			return ""
 		case failed == nil:
-			return fmt.Sprintf("its capacity is still %s instead of %s", c.Status.Capacity.Storage(), c.Spec.Resources.Requests.Storage()) + advice
+			return fmt.Sprintf("its capacity is still %s instead of %s", c.Status.Capacity.Storage(),
+				c.Spec.Resources.Requests.Storage()) + advice
 		case isVolumeInUseError(failed):
 			return failed.Message + advice
 		}

@@ -42,7 +42,10 @@ func TestVolumeExpansionState(t *testing.T) {
 		{"the new pod did not help", conditions{filePending: "", nodeFailed: inUse}, time.Hour, time.Minute, false, inUse},
 		{"a restart would not help", conditions{filePending: "", nodeFailed: badDisk}, time.Hour, 2 * time.Hour, false, badDisk},
 		{"the driver needs the volume for itself", conditions{driverFailed: inUse}, time.Hour, 2 * time.Hour, false, "set spec.hibernated"},
-		{"which it had, and the file system comes next", conditions{driverFailed: inUse, filePending: ""}, time.Minute, time.Hour, false, ""},
+		{
+			"which it had, and the file system comes next", conditions{driverFailed: inUse, filePending: ""},
+			time.Minute, time.Hour, false, "",
+		},
 		{"the driver has not answered yet", conditions{}, time.Minute, time.Hour, false, ""},
 		{"nobody says why it does not grow", conditions{}, time.Hour, 2 * time.Hour, false, "its capacity is still 1Gi instead of 2Gi"},
 		{"the driver has failed", conditions{driverFailed: badDisk}, time.Hour, 2 * time.Hour, false, badDisk},
@@ -62,7 +65,8 @@ func TestVolumeExpansionState(t *testing.T) {
 			pvc.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("2Gi")}
 		}
 		pvc.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: resources.FieldManager, Time: &metav1.Time{Time: now.Add(-c.since)}}}
-		if got := (&observedCluster{now: now}).volumeExpansionProblem(pvc, plan.Pod{CreatedAt: now.Add(-c.pod)}); (got == "") != (c.problem == "") || !strings.Contains(got, c.problem) {
+		if got := (&observedCluster{now: now}).volumeExpansionProblem(pvc,
+			plan.Pod{CreatedAt: now.Add(-c.pod)}); (got == "") != (c.problem == "") || !strings.Contains(got, c.problem) {
 			t.Errorf("%s: the problem is %q", c.what, got)
 		}
 	}
@@ -97,13 +101,20 @@ func TestOfflineExpansionRestarts(t *testing.T) {
 			o.pvcsByOrdinal[0].Status.Capacity = o.pvcsByOrdinal[0].Spec.Resources.Requests
 		}, ""},
 		{"only the file system is left", func(o *observedCluster) {
-			o.pvcsByOrdinal[0].Status.Conditions = append(o.pvcsByOrdinal[0].Status.Conditions, corev1.PersistentVolumeClaimCondition{Type: filePending, Status: corev1.ConditionTrue})
+			o.pvcsByOrdinal[0].Status.Conditions = append(o.pvcsByOrdinal[0].Status.Conditions,
+				corev1.PersistentVolumeClaimCondition{Type: filePending, Status: corev1.ConditionTrue})
 		}, ""},
-		{"its claim is being deleted", func(o *observedCluster) { o.plannerState.VolumesByOrdinal[0] = plan.Volume{Terminating: true} }, ""},
+		{"its claim is being deleted", func(o *observedCluster) {
+			o.plannerState.VolumesByOrdinal[0] = plan.Volume{Terminating: true}
+		}, ""},
 		{"its claim is being deleted, and the volume is full", func(o *observedCluster) {
-			o.plannerState.PodsByOrdinal[0], o.plannerState.VolumesByOrdinal[0] = plan.Pod{ExitCode: plan.ExitCodeVolumeFull}, plan.Volume{Terminating: true}
+			o.plannerState.PodsByOrdinal[0], o.plannerState.VolumesByOrdinal[0] = plan.Pod{
+				ExitCode: plan.ExitCodeVolumeFull,
+			}, plan.Volume{Terminating: true}
 		}, ""},
-		{"it gets another class", func(o *observedCluster) { o.plannerState.VolumesByOrdinal[0] = plan.Volume{StorageClassDiffers: true} }, ""},
+		{"it gets another class", func(o *observedCluster) {
+			o.plannerState.VolumesByOrdinal[0] = plan.Volume{StorageClassDiffers: true}
+		}, ""},
 		{"it was in vain", func(o *observedCluster) {
 			o.pvcsByOrdinal[0].Annotations = map[string]string{annotationExpansionFailed: "2Gi"}
 		}, ""},
@@ -120,7 +131,8 @@ func TestOfflineExpansionRestarts(t *testing.T) {
 		pvc.Status.Phase, pvc.Status.Capacity = corev1.ClaimBound, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
 		pvc.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{Type: driverFailed, Status: corev1.ConditionTrue, Message: inUse}}
 		o := &observedCluster{pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{0: pvc}}
-		o.plannerState.Spec.Replicas, o.plannerState.PodsByOrdinal, o.plannerState.VolumesByOrdinal = 3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
+		o.plannerState.Spec.Replicas, o.plannerState.PodsByOrdinal, o.plannerState.VolumesByOrdinal =
+			3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
 		c.change(o)
 		o.fillVolumeExpansionState(time.Minute)
 		if got := o.plannerState.PodsByOrdinal[0].PendingRestartReason; got != c.want {

@@ -60,7 +60,8 @@ func referencedSecretNames(c *v1alpha1.MetaStoreCluster) []string {
 		if source := certSource(c, e); source != nil {
 			out = append(out, secretRefNames(source.SecretRef)...)
 			if source.CertManager != nil {
-				out = append(out, resources.CertManagerCertificateName(c.Name, string(e)), resources.CertManagerCertificateName(c.Name, operatorCertificateName))
+				out = append(out, resources.CertManagerCertificateName(c.Name, string(e)),
+					resources.CertManagerCertificateName(c.Name, operatorCertificateName))
 			}
 		}
 	}

@@ -17,7 +17,9 @@ var _ = Describe("A client of a cluster with keyspaces", func() {
 	It("references only mounted files, even if an unmanaged Secret has the name of the CA Secret", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		unmanaged := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
+		unmanaged := &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")},
+		}
 		Expect(kube.Create(ctx, unmanaged)).To(Succeed())
 		f.writeTLSSecret("mine", newUserCA(), f.memberDNSNames()...)
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, userSecretSource))
@@ -45,7 +47,8 @@ var _ = Describe("A client of a cluster with keyspaces", func() {
 
 		f.edit(withKeyspaces)
 		Eventually(knows(resources.AnnotationServesKeyspaces)).WithTimeout(waitTimeout).Should(Succeed())
-		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(ContainSubstring("Secret x-ca already exists and is not managed by the operator"))
+		Expect(f.condition(v1alpha1.ConditionTLSReady)).
+			To(ContainSubstring("Secret x-ca already exists and is not managed by the operator"))
 		Expect(f.pods()["x-0"].Annotations).NotTo(HaveKey(resources.AnnotationAdminCA))
 
 		Expect(kube.Delete(ctx, unmanaged)).To(Succeed())

@@ -49,7 +49,10 @@ func (f *fixture) startOperatorWithApplyLog() *applyLog {
 func (l *applyLog) wrapTransport(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(r *http.Request) (*http.Response, error) {
 		kind, name := path.Base(path.Dir(r.URL.Path)), path.Base(r.URL.Path)
-		if r.Method == http.MethodGet || !slices.Contains([]string{"statefulsets", "services", "configmaps", "poddisruptionbudgets", "networkpolicies", "secrets"}, kind) {
+		if r.Method == http.MethodGet ||
+			!slices.Contains([]string{
+				"statefulsets", "services", "configmaps", "poddisruptionbudgets", "networkpolicies", "secrets",
+			}, kind) {
 			return next.RoundTrip(r)
 		}
 		body, err := io.ReadAll(r.Body)

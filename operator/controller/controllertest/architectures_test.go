@@ -14,7 +14,8 @@ var _ = Describe("The node architectures allowed for members", func() {
 		f := newFixture(ctx)
 		f.bootstrap(1)
 		nodes := func() []string {
-			return f.statefulSet().Spec.Template.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions[0].Values
+			return f.statefulSet().
+				Spec.Template.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions[0].Values
 		}
 		Expect(nodes()).To(Equal([]string{runtime.GOARCH}))
 		Expect(f.cluster().Status.Architectures).To(Equal(nodes()))

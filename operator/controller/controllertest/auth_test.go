@@ -72,7 +72,8 @@ var _ = Describe("Authentication", func() {
 		stop := f.startOperator()
 		f.create(3, withAuth)
 		Eventually(stalled).WithTimeout(waitTimeout).Should(
-			Equal("True CredentialsMissing: spec.auth.rootCredentialsSecretRef references Secret root, which does not exist; create it, or reference another Secret"))
+			Equal("True CredentialsMissing: spec.auth.rootCredentialsSecretRef references Secret root, " +
+				"which does not exist; create it, or reference another Secret"))
 		Expect(f.pods()).To(BeEmpty(), "the cluster was bootstrapped without the requested authentication")
 		f.writePassword("")
 		Eventually(stalled).WithTimeout(waitTimeout).Should(ContainSubstring("has no password; add one under the key password"))
@@ -104,11 +105,13 @@ var _ = Describe("Authentication", func() {
 		f.create(1)
 		f.awaitReady()
 		f.fake.SetAuth(true, "theirs")
-		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True CredentialsRefused: authentication is enabled, but the operator has no root password"))
+		Eventually(stalled).WithTimeout(waitTimeout).
+			Should(HavePrefix("True CredentialsRefused: authentication is enabled, but the operator has no root password"))
 		Expect(f.condition(v1alpha1.ConditionAvailable)).To(HavePrefix("Unknown"))
 		f.writePassword("wrong")
 		f.edit(withAuth)
-		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True CredentialsRefused: the members reject the root password in Secret root"))
+		Eventually(stalled).WithTimeout(waitTimeout).
+			Should(HavePrefix("True CredentialsRefused: the members reject the root password in Secret root"))
 		Expect(f.condition(v1alpha1.ConditionAuthReady)).To(HavePrefix("False CredentialsRefused"))
 		f.writePassword("theirs")
 		f.awaitAuth("theirs")

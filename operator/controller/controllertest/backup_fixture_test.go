@@ -42,7 +42,8 @@ func (f *backupFixture) createAvailableCluster(change ...func(*v1alpha1.MetaStor
 	f.create(1, change...)
 	c := f.cluster()
 	c.Status.ClusterID, c.Status.Image = "c1", "registry.test/metastore:1"
-	meta.SetStatusCondition(&c.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionAvailable, Status: metav1.ConditionTrue, Reason: "QuorumServes"})
+	meta.SetStatusCondition(&c.Status.Conditions,
+		metav1.Condition{Type: v1alpha1.ConditionAvailable, Status: metav1.ConditionTrue, Reason: "QuorumServes"})
 	Expect(kube.Status().Update(f.ctx, c)).To(Succeed())
 	f.addPod(0)
 }
@@ -51,8 +52,10 @@ func (f *backupFixture) createAvailableCluster(change ...func(*v1alpha1.MetaStor
 func (f *backupFixture) addPod(ordinal int) {
 	GinkgoHelper()
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: resources.PodName(f.name, ordinal), Labels: resources.SelectorLabels(f.name)},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: resources.MemberContainerName, Image: "test"}}},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: f.namespace, Name: resources.PodName(f.name, ordinal), Labels: resources.SelectorLabels(f.name),
+		},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: resources.MemberContainerName, Image: "test"}}},
 	}
 	Expect(kube.Create(f.ctx, pod)).To(Succeed())
 }
@@ -63,7 +66,10 @@ func (f *backupFixture) limits() backup.Timeouts {
 
 func (f *backupFixture) reconcilers(c client.Client, live client.Reader) (*controller.BackupReconciler, *controller.ScheduleReconciler) {
 	pace := f.reconciler(c, live, nil).RequeueIntervals
-	return &controller.BackupReconciler{Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1", Timeouts: f.limits(), RequeueIntervals: pace, Now: time.Now},
+	return &controller.BackupReconciler{
+			Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1",
+			Timeouts: f.limits(), RequeueIntervals: pace, Now: time.Now,
+		},
 		&controller.ScheduleReconciler{Client: c, APIReader: live, EventRecorder: f.events, RequeueIntervals: pace, Now: time.Now}
 }
 
@@ -114,7 +120,8 @@ func (f *backupFixture) addCompleteBackup() {
 	GinkgoHelper()
 	b := f.createBackup("kept")
 	b.Status.Manifest = &v1alpha1.BackupManifest{ClusterID: "c1", CreatedAt: metav1.Now()}
-	meta.SetStatusCondition(&b.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionComplete, Status: metav1.ConditionTrue, Reason: "Complete"})
+	meta.SetStatusCondition(&b.Status.Conditions,
+		metav1.Condition{Type: v1alpha1.ConditionComplete, Status: metav1.ConditionTrue, Reason: "Complete"})
 	Expect(kube.Status().Update(f.ctx, b)).To(Succeed())
 }
 

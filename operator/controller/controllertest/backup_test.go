@@ -160,8 +160,9 @@ var _ = Describe("A backup", func() {
 		f.store.setHooks(func(string) string { return "DestinationReadOnly" }, nil)
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.awaitBackupGone("a")
-		Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(SatisfyAll(HavePrefix("Warning DropFinalizer ArtifactLeft: "),
-			ContainSubstring("the store says so"), ContainSubstring("pvc://backups/"+f.namespace+"/x/a"))))
+		Eventually(f.events.all).WithTimeout(waitTimeout).
+			Should(ContainElement(SatisfyAll(HavePrefix("Warning DropFinalizer ArtifactLeft: "),
+				ContainSubstring("the store says so"), ContainSubstring("pvc://backups/"+f.namespace+"/x/a"))))
 	})
 
 	It("that is deleted before its status and the cache show its Job still stops the Job", func(ctx SpecContext) {
@@ -285,18 +286,21 @@ func (f *backupFixture) awaitBackupWaiting(name, reason string) {
 	}).WithTimeout(waitTimeout).Should(Equal(reason))
 }
 
-var _ = DescribeTable("A backup with invalid input fails with a reason", func(ctx SpecContext, prepare func(*backupFixture), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {
-	f := newBackupFixture(ctx)
-	f.createAvailableCluster()
-	if prepare != nil {
-		prepare(f)
-	}
-	f.start()
-	f.createBackup("a", withoutRetries, change)
-	f.awaitFailed("a", reason, message)
-},
+var _ = DescribeTable("A backup with invalid input fails with a reason",
+	func(ctx SpecContext, prepare func(*backupFixture), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		if prepare != nil {
+			prepare(f)
+		}
+		f.start()
+		f.createBackup("a", withoutRetries, change)
+		f.awaitFailed("a", reason, message)
+	},
 	Entry("a missing Secret", nil, toBucket, "SecretMissing", "credentialsSecretRef references Secret s3, which does not exist"),
-	Entry("a full destination", func(f *backupFixture) { f.store.setHooks(func(string) string { return "DestinationFull" }, nil) }, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
+	Entry("a full destination", func(f *backupFixture) {
+		f.store.setHooks(func(string) string { return "DestinationFull" }, nil)
+	}, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
 	Entry("an exceeded deadline", func(f *backupFixture) { f.store.setHooks(nil, func(string) bool { return true }) },
 		func(s *v1alpha1.MetaStoreBackupSpec) { s.ActiveDeadlineSeconds = ptr.To(int64(10)) }, "DeadlineExceeded", "activeDeadlineSeconds"),
 )

@@ -39,7 +39,9 @@ func (f *fixture) issue(name string, ca pki.KeyPair) {
 	GinkgoHelper()
 	c := &unstructured.Unstructured{}
 	c.SetGroupVersionKind(resources.CertManagerCertificateGVK)
-	Eventually(func() error { return kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, c) }).WithTimeout(waitTimeout).Should(Succeed())
+	Eventually(func() error {
+		return kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, c)
+	}).WithTimeout(waitTimeout).Should(Succeed())
 	spec := c.Object["spec"].(map[string]any)
 	names, _, _ := unstructured.NestedStringSlice(c.Object, "spec", "dnsNames")
 	var usages []x509.ExtKeyUsage
@@ -52,7 +54,8 @@ func (f *fixture) issue(name string, ca pki.KeyPair) {
 		}
 	}
 	Expect(spec["issuerRef"]).To(Equal(map[string]any{"name": "ours", "kind": "ClusterIssuer"}))
-	created, err := pki.IssueCertificate(ca, pki.CertRequest{CommonName: spec["commonName"].(string), SubjectAltNames: names, Usages: usages}, 90*time.Hour, time.Now())
+	created, err := pki.IssueCertificate(ca,
+		pki.CertRequest{CommonName: spec["commonName"].(string), SubjectAltNames: names, Usages: usages}, 90*time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	Expect(kube.Create(f.ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: spec["secretName"].(string)}, Type: corev1.SecretTypeTLS,
@@ -64,12 +67,16 @@ var _ = Describe("cert-manager", func() {
 	It("is reported as missing, and issues all certificates of a TLS cluster once installed", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		stop := f.startOperator()
-		source := v1alpha1.TLSSource{CertManager: &v1alpha1.CertManagerSource{IssuerRef: v1alpha1.CertManagerIssuer{Name: "ours", Kind: "ClusterIssuer"}}}
+		source := v1alpha1.TLSSource{
+			CertManager: &v1alpha1.CertManagerSource{IssuerRef: v1alpha1.CertManagerIssuer{Name: "ours", Kind: "ClusterIssuer"}},
+		}
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, source), func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
 		})
 		stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }
-		Eventually(stalled).WithTimeout(waitTimeout).Should(ContainSubstring("the kind Certificate.cert-manager.io is not installed; install cert-manager, or choose another source"))
+		Eventually(stalled).WithTimeout(waitTimeout).
+			Should(
+				ContainSubstring("the kind Certificate.cert-manager.io is not installed; install cert-manager, or choose another source"))
 
 		crd := &unstructured.Unstructured{}
 		Expect(yaml.Unmarshal([]byte(certificateCRD), &crd.Object)).To(Succeed())
@@ -83,7 +90,9 @@ var _ = Describe("cert-manager", func() {
 		certificate := &unstructured.Unstructured{}
 		certificate.SetGroupVersionKind(resources.CertManagerCertificateGVK)
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-client-cert"}, certificate)).To(Succeed())
-		certificate.Object["status"] = map[string]any{"conditions": []any{map[string]any{"type": "Issuing", "status": "False", "message": "denied"}}}
+		certificate.Object["status"] = map[string]any{
+			"conditions": []any{map[string]any{"type": "Issuing", "status": "False", "message": "denied"}},
+		}
 		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())
 		Eventually(stalled).WithTimeout(waitTimeout).Should(And(HavePrefix(notIssued), HaveSuffix("reports: denied")))
 		Expect(f.pods()).To(BeEmpty())
@@ -112,7 +121,8 @@ var _ = Describe("cert-manager", func() {
 		}}
 		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())
 		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(And(HavePrefix("False CertificateLacksNames"),
-			HaveSuffix("the names were requested from cert-manager, and Certificate x-client-cert reports: the issuer allows no such name")))
+			HaveSuffix(
+				"the names were requested from cert-manager, and Certificate x-client-cert reports: the issuer allows no such name")))
 
 		By("removing spec.keyspaces while members still use the DNS names")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = nil })

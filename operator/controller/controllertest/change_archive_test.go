@@ -108,7 +108,9 @@ var _ = Describe("A schedule with a change archive", func() {
 		f.runPod()
 		f.settle()
 		Expect(f.changesCurrentCondition()).To(HavePrefix("False NoAnswer"))
-		f.progress = &backup.ArchiverProgress{WindowStart: f.now.Add(-time.Hour), WindowEnd: f.now, ArchivedRevision: 7, HasBaseSnapshot: true}
+		f.progress = &backup.ArchiverProgress{
+			WindowStart: f.now.Add(-time.Hour), WindowEnd: f.now, ArchivedRevision: 7, HasBaseSnapshot: true,
+		}
 		f.settle()
 		Expect(f.changesCurrentCondition()).To(HavePrefix("True"))
 		Expect(f.schedule().Status.Changes.Revision).To(BeEquivalentTo(7))
@@ -150,13 +152,19 @@ var _ = Describe("A schedule with a change archive", func() {
 		Expect(restarts(func() { f.scale(3) })).To(BeTrue())
 		Expect(restarts(func() { f.addPod(1); f.scale(5) })).To(BeFalse())
 		Expect(restarts(func() { setStatus(func(s *v1alpha1.MetaStoreClusterStatus) { s.ClusterID = "c2" }) })).To(BeFalse())
-		Expect(restarts(func() { setStatus(func(s *v1alpha1.MetaStoreClusterStatus) { s.Image = "registry.test/metastore:2" }) })).To(BeTrue())
-		password := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-auth"}, Data: map[string][]byte{"password": []byte("first")}}
+		Expect(restarts(func() {
+			setStatus(func(s *v1alpha1.MetaStoreClusterStatus) { s.Image = "registry.test/metastore:2" })
+		})).To(BeTrue())
+		password := &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-auth"}, Data: map[string][]byte{"password": []byte("first")},
+		}
 		Expect(restarts(func() {
 			Expect(kube.Create(f.ctx, password)).To(Succeed())
 			setStatus(func(s *v1alpha1.MetaStoreClusterStatus) { s.Auth = &v1alpha1.AuthStatus{Enabled: true} })
 		})).To(BeTrue())
-		Expect(restarts(func() { patchObject(f.ctx, password, func(s *corev1.Secret) { s.Data["password"] = []byte("second") }) })).To(BeTrue())
+		Expect(restarts(func() {
+			patchObject(f.ctx, password, func(s *corev1.Secret) { s.Data["password"] = []byte("second") })
+		})).To(BeTrue())
 
 		By("scaling the Deployment down externally")
 		patchObject(f.ctx, f.deployment(), func(d *appsv1.Deployment) { d.Spec.Replicas = ptr.To(int32(0)) })
@@ -185,7 +193,8 @@ var _ = Describe("A schedule with a change archive", func() {
 		Expect(kube.Create(f.ctx, &appsv1.Deployment{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "hourly-changes"},
 			Spec: appsv1.DeploymentSpec{Selector: &metav1.LabelSelector{MatchLabels: labels}, Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "other", Image: "test"}}},
+				ObjectMeta: metav1.ObjectMeta{Labels: labels},
+				Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "other", Image: "test"}}},
 			}},
 		})).To(Succeed())
 		f.editSchedule(withChangeArchive)
@@ -204,7 +213,9 @@ var _ = Describe("A schedule with a change archive", func() {
 		Expect(f.deployment()).To(BeNil())
 		Expect(f.changesCurrentCondition()).To(HavePrefix("False SecretMissing"))
 
-		age := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}, Data: map[string][]byte{"recipients": []byte("age1first")}}
+		age := &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}, Data: map[string][]byte{"recipients": []byte("age1first")},
+		}
 		Expect(kube.Create(f.ctx, age)).To(Succeed())
 		f.settle()
 		Expect(f.deployment().Spec.Template.Spec.Containers[0].Args).To(ContainElement(HavePrefix("--age-recipients-file=")))
@@ -218,7 +229,9 @@ var _ = Describe("A schedule with a change archive", func() {
 
 	It("stops the archiver if the API server rejects its new destination", func() {
 		f.editSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) {
-			s.Spec.Template.Spec.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: "Not_Valid", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}}
+			s.Spec.Template.Spec.Destination.PVC = &v1alpha1.PVCDestination{
+				ClaimName: "Not_Valid", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")},
+			}
 		})
 		_, r := f.reconcilers(kube, kube)
 		_, err := r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: "hourly"}})
@@ -242,28 +255,32 @@ var _ = Describe("A schedule with a change archive", func() {
 		s := f.schedule()
 		location := s.Status.Changes.Location
 		Expect(kube.Delete(f.ctx, s)).To(Succeed())
-		Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(And(ContainSubstring("ArchiveLeft"), ContainSubstring(location))))
+		Eventually(f.events.all).WithTimeout(waitTimeout).
+			Should(ContainElement(And(ContainSubstring("ArchiveLeft"), ContainSubstring(location))))
 	})
 })
 
-var _ = DescribeTable("An archiver releases the PVC while a restore populates the first member's volume", func(ctx SpecContext, keyspace string) {
-	f := &archiverFixture{scheduleFixture: newScheduleFixture(context.WithoutCancel(ctx))}
-	f.createSchedule(withChangeArchive, func(s *v1alpha1.MetaStoreBackupSchedule) {
-		if keyspace != "" {
-			f.createReadyKeyspace(keyspace, func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.ClusterRef = v1alpha1.KeyspaceClusterRef{Name: f.name} })
-			forKeyspace(keyspace)(&s.Spec.Template.Spec)
-		}
-	})
-	f.settle()
-	Expect(f.deployment()).NotTo(BeNil())
-	f.createRestore(v1alpha1.RestoreInPlace)
-	r := f.getRestore()
-	r.Status.Steps = []v1alpha1.RestoreStep{{Name: v1alpha1.RestoreStepFill, StartedAt: metav1.Now()}}
-	Expect(kube.Status().Update(f.ctx, r)).To(Succeed())
-	f.settle()
-	Expect(f.changesCurrentCondition()).To(HavePrefix("False Restoring"))
-	Expect(f.deployment()).To(BeNil())
-},
+var _ = DescribeTable("An archiver releases the PVC while a restore populates the first member's volume",
+	func(ctx SpecContext, keyspace string) {
+		f := &archiverFixture{scheduleFixture: newScheduleFixture(context.WithoutCancel(ctx))}
+		f.createSchedule(withChangeArchive, func(s *v1alpha1.MetaStoreBackupSchedule) {
+			if keyspace != "" {
+				f.createReadyKeyspace(keyspace, func(k *v1alpha1.MetaStoreKeyspace) {
+					k.Spec.ClusterRef = v1alpha1.KeyspaceClusterRef{Name: f.name}
+				})
+				forKeyspace(keyspace)(&s.Spec.Template.Spec)
+			}
+		})
+		f.settle()
+		Expect(f.deployment()).NotTo(BeNil())
+		f.createRestore(v1alpha1.RestoreInPlace)
+		r := f.getRestore()
+		r.Status.Steps = []v1alpha1.RestoreStep{{Name: v1alpha1.RestoreStepFill, StartedAt: metav1.Now()}}
+		Expect(kube.Status().Update(f.ctx, r)).To(Succeed())
+		f.settle()
+		Expect(f.changesCurrentCondition()).To(HavePrefix("False Restoring"))
+		Expect(f.deployment()).To(BeNil())
+	},
 	Entry("the cluster's archiver", ""),
 	Entry("a keyspace's archiver", "blue"),
 )
@@ -320,7 +337,8 @@ var _ = Describe("Point-in-time recovery", func() {
 	It("pins a revision to the verified time if the image accepts both", func() {
 		f.useArtifact(fakeArtifact{pinnable: true})
 		f.createArchiveSchedule()
-		f.createRestore(v1alpha1.RestoreNewCluster, fromSchedule(&v1alpha1.RestoreUntil{Revision: ptr.To(int64(artifactRevision)), Keyspace: "blue"}))
+		f.createRestore(v1alpha1.RestoreNewCluster,
+			fromSchedule(&v1alpha1.RestoreUntil{Revision: ptr.To(int64(artifactRevision)), Keyspace: "blue"}))
 		f.create(1, bootstrapFrom("r"))
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		Expect(f.lastJobArgs("restore")).To(ContainElements("--until="+artifactTime, "--until-revision=5", "--keyspace=blue"))
@@ -331,11 +349,14 @@ var _ = Describe("Point-in-time recovery", func() {
 		archive := f.createArchiveSchedule()
 		s := (&scheduleFixture{backupFixture: &backupFixture{fixture: f}}).schedule()
 		old := s.DeepCopy()
-		s.Status.Changes = &v1alpha1.ChangesStatus{Artifact: archive, Location: resources.ArchiveURL(s), Until: ptr.To(metav1.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC))}
+		s.Status.Changes = &v1alpha1.ChangesStatus{
+			Artifact: archive, Location: resources.ArchiveURL(s), Until: ptr.To(metav1.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC)),
+		}
 		Expect(kube.Status().Patch(f.ctx, s, client.MergeFrom(old))).To(Succeed())
 		f.createRestore(v1alpha1.RestoreNewCluster, fromSchedule(nil))
 		f.create(1, bootstrapFrom("r"))
-		Expect(f.awaitRestore(v1alpha1.ConditionFailed)).To(And(HaveField("Reason", "MomentUnreachable"), HaveField("Message", ContainSubstring("2026-03-02T00:00:00Z"))))
+		Expect(f.awaitRestore(v1alpha1.ConditionFailed)).
+			To(And(HaveField("Reason", "MomentUnreachable"), HaveField("Message", ContainSubstring("2026-03-02T00:00:00Z"))))
 	})
 
 	It("raises the revision bump above the revisions of all keyspaces", func() {
@@ -369,7 +390,8 @@ var _ = Describe("Point-in-time recovery", func() {
 		f.awaitReady()
 		pod := f.pods()["x-0"].UID
 		f.createRestore(v1alpha1.RestoreInPlace, fromSchedule(&v1alpha1.RestoreUntil{Revision: ptr.To(int64(3))}))
-		Expect(f.awaitRestore(v1alpha1.ConditionFailed)).To(And(HaveField("Reason", "MomentUnreachable"), HaveField("Message", "the artifact says so")))
+		Expect(f.awaitRestore(v1alpha1.ConditionFailed)).
+			To(And(HaveField("Reason", "MomentUnreachable"), HaveField("Message", "the artifact says so")))
 		Expect(f.lastJobArgs("verify")).To(ContainElement("--until-revision=3"))
 		Expect(f.getRestore().Status.RestoredUntil).To(BeNil())
 		Expect(f.pods()["x-0"].UID).To(Equal(pod))

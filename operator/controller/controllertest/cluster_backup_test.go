@@ -79,7 +79,8 @@ var _ = Describe("A cluster with a final backup", func() {
 		Expect(f.condition(v1alpha1.ConditionReady)).To(ContainSubstring("PVC backups was deleted, and the backup with it"))
 		Expect(f.pvcs()["data-x-0"].DeletionTimestamp).To(BeNil())
 		By("retrying after the PVC is gone, because no backup starts on a terminating PVC")
-		Eventually(kube.Get).WithArguments(ctx, client.ObjectKeyFromObject(pvc), pvc).WithTimeout(waitTimeout).Should(MatchError(apierrors.IsNotFound, "IsNotFound"))
+		Eventually(kube.Get).WithArguments(ctx, client.ObjectKeyFromObject(pvc), pvc).WithTimeout(waitTimeout).
+			Should(MatchError(apierrors.IsNotFound, "IsNotFound"))
 		Expect(kube.Delete(ctx, &f.listBackups()[0])).To(Succeed())
 		f.awaitClusterGone()
 	})
@@ -97,7 +98,9 @@ var _ = Describe("A cluster with a final backup", func() {
 
 	It("keeps its volumes when its namespace is deleted, and reports how to proceed", func(ctx SpecContext) {
 		f := newClusterWithBackups(ctx, withFinalBackup)
-		Eventually(func() []string { return f.pvcs()["data-x-0"].Finalizers }).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerBackup))
+		Eventually(func() []string {
+			return f.pvcs()["data-x-0"].Finalizers
+		}).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerBackup))
 		Expect(kube.Delete(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.namespace}})).To(Succeed())
 		f.awaitStalled(v1alpha1.ReasonNamespaceDeleted, "cannot take the final backup because the namespace is being deleted")
 		Eventually(f.pods).WithTimeout(waitTimeout).Should(BeEmpty())
@@ -199,16 +202,20 @@ var _ = Describe("A cluster with schedules", func() {
 		Expect(kube.Status().Patch(ctx, f.cluster(), client.RawPatch("application/merge-patch+json", []byte(
 			`{"status":{"lastBackup":{"name":"from-the-future","completedAt":"2099-01-01T00:00:00Z","revision":1}}}`)))).To(Succeed())
 		s := &v1alpha1.MetaStoreBackupSchedule{
-			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "s", Annotations: map[string]string{v1alpha1.AnnotationBackupNow: "a"}},
-			Spec: v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "0 0 1 1 *", Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
-				ClusterRef: v1alpha1.ClusterRef{Name: f.name}, BackupSettings: *bucketBackupSettings(),
-			}}},
+			ObjectMeta: metav1.ObjectMeta{
+				Namespace: f.namespace, Name: "s", Annotations: map[string]string{v1alpha1.AnnotationBackupNow: "a"},
+			},
+			Spec: v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "0 0 1 1 *",
+				Template: v1alpha1.BackupTemplate{Spec: v1alpha1.MetaStoreBackupSpec{
+					ClusterRef: v1alpha1.ClusterRef{Name: f.name}, BackupSettings: *bucketBackupSettings(),
+				}}},
 		}
 		Expect(kube.Create(ctx, s)).To(Succeed())
 		f.awaitBackupCurrent(metav1.ConditionTrue, "Current")
 		Expect(f.cluster().Status.LastBackup.Name).To(HavePrefix("s-now-"))
 		s.Spec.Schedule = "99 * * * *"
-		Expect(kube.Patch(ctx, s, client.RawPatch("application/merge-patch+json", []byte(`{"spec":{"schedule":"99 * * * *"}}`)))).To(Succeed())
+		Expect(kube.Patch(ctx, s, client.RawPatch("application/merge-patch+json", []byte(`{"spec":{"schedule":"99 * * * *"}}`)))).
+			To(Succeed())
 		f.awaitBackupCurrent(metav1.ConditionFalse, "ScheduleInvalid")
 		Expect(kube.Delete(ctx, s)).To(Succeed())
 		Eventually(func() *metav1.Condition {

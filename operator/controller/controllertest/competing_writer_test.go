@@ -99,7 +99,10 @@ var _ = Describe("A competing writer", func() {
 				`{"spec":{"template":{"spec":{"containers":[{"name":"metastore","livenessProbe":{"httpGet":null,"exec":{"command":["true"]}}}]}}}}`},
 			{"another volume", statefulSetKind, "x",
 				`{"spec":{"template":{"spec":{"volumes":[{"name":"members","configMap":null,"emptyDir":{}}]}}}}`},
-			{"another update strategy", statefulSetKind, "x", `{"spec":{"updateStrategy":{"type":"RollingUpdate","rollingUpdate":{"partition":1}}}}`},
+			{
+				"another update strategy", statefulSetKind, "x",
+				`{"spec":{"updateStrategy":{"type":"RollingUpdate","rollingUpdate":{"partition":1}}}}`,
+			},
 			{"another kind of budget", schema.GroupVersionKind{Group: "policy", Version: "v1", Kind: "PodDisruptionBudget"}, "x",
 				`{"spec":{"maxUnavailable":null,"minAvailable":1}}`},
 			{"another port of the same name", serviceKind, "x",
@@ -110,7 +113,8 @@ var _ = Describe("A competing writer", func() {
 			o.SetGroupVersionKind(c.kind)
 			o.SetNamespace(f.namespace)
 			o.SetName(c.name)
-			Expect(kube.Patch(ctx, o, client.RawPatch("application/strategic-merge-patch+json", []byte(c.patch)), client.FieldOwner("kubectl-edit"))).To(Succeed())
+			Expect(kube.Patch(ctx, o, client.RawPatch("application/strategic-merge-patch+json", []byte(c.patch)),
+				client.FieldOwner("kubectl-edit"))).To(Succeed())
 			Eventually(func() string { return f.findDrift(log.bodies()) }).WithTimeout(waitTimeout).Should(BeEmpty())
 			f.awaitReady()
 		}
@@ -128,7 +132,9 @@ var _ = Describe("A competing writer", func() {
 		patchObject(ctx, f.statefulSet(), func(s *appsv1.StatefulSet) {
 			s.Spec.Template.Spec.Containers[0].Image = "registry.test/other:9"
 		}, client.FieldOwner("kubectl-set"))
-		Eventually(func() string { return f.statefulSet().Spec.Template.Spec.Containers[0].Image }).WithTimeout(waitTimeout).Should(Equal(image))
+		Eventually(func() string {
+			return f.statefulSet().Spec.Template.Spec.Containers[0].Image
+		}).WithTimeout(waitTimeout).Should(Equal(image))
 		f.awaitReady()
 		Expect(podUIDs(f)).To(Equal(pods))
 	})
@@ -152,10 +158,12 @@ var _ = Describe("A competing writer", func() {
 				o.SetGroupVersionKind(serviceKind)
 				o.SetNamespace(f.namespace)
 				o.SetName("x")
-				_ = kube.Patch(ctx, o, client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"app.kubernetes.io/part-of":"mine"}}}`)), client.FieldOwner("fighter"))
+				_ = kube.Patch(ctx, o, client.RawPatch("application/merge-patch+json",
+					[]byte(`{"metadata":{"labels":{"app.kubernetes.io/part-of":"mine"}}}`)), client.FieldOwner("fighter"))
 			}
 		}()
-		f.awaitStalled(v1alpha1.ReasonObjectUpdateConflict, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
+		f.awaitStalled(v1alpha1.ReasonObjectUpdateConflict,
+			"fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
 		f.scale(3)
 		Eventually(func() int32 { return f.cluster().Status.ReadyReplicas }).WithTimeout(waitTimeout).Should(BeEquivalentTo(3))
 		close(stop)
@@ -258,7 +266,9 @@ func (w *fieldMutator) write() string {
 		Expect(kube.Get(w.f.ctx, client.ObjectKeyFromObject(o), o)).To(Succeed())
 		old := o.DeepCopy()
 		// The other metadata is owned by the API server, or only blocks deletion.
-		parts := [][]string{{"spec"}, {"spec"}, {"data"}, {"metadata", "labels"}, {"metadata", "annotations"}, {"metadata", "ownerReferences"}}
+		parts := [][]string{
+			{"spec"}, {"spec"}, {"data"}, {"metadata", "labels"}, {"metadata", "annotations"}, {"metadata", "ownerReferences"},
+		}
 		part := parts[w.random.IntN(len(parts))]
 		if w.secrets && part[len(part)-1] == "ownerReferences" {
 			continue // the operator does not restore those

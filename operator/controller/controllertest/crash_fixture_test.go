@@ -53,7 +53,9 @@ func newCallRecorder(c client.WithWatch, members member.Client) *callRecorder {
 		Delete: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.DeleteOption) error {
 			return n.record("delete", o.GetName(), c.Delete(ctx, o, opts...))
 		},
-		SubResourcePatch: func(ctx context.Context, c client.Client, sub string, o client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
+		SubResourcePatch: func(
+			ctx context.Context, c client.Client, sub string, o client.Object, p client.Patch, opts ...client.SubResourcePatchOption,
+		) error {
 			return n.record(sub, o.GetName(), c.SubResource(sub).Patch(ctx, o, p, opts...))
 		},
 	})

@@ -12,23 +12,24 @@ import (
 
 // The operator crashes after every mutating call. The result must be the same as without crashes: the same
 // membership changes, once each and in the same order.
-var _ = DescribeTable("An operator that crashes after each write", func(ctx SpecContext, from int32, change func(*fixture), changes []string, calls ...string) {
-	f := newFixture(ctx)
-	if from == 1 { // the table entries that start with one member also cover a crash at each step of the bootstrap
-		f.create(from)
-		f.reconcileUntilReady()
-	} else {
-		f.bootstrap(from)
-	}
-	before := len(f.fake.ChangeLog())
-	change(f)
-	crashedAfter := f.reconcileUntilReady()
-	Expect(f.fake.ChangeLog()[before:]).To(Equal(changes))
-	Expect(f.fake.ReachabilityFailures()).To(BeEmpty(), "a member could not be reached by another")
-	for _, call := range calls {
-		Expect(crashedAfter).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
-	}
-},
+var _ = DescribeTable("An operator that crashes after each write",
+	func(ctx SpecContext, from int32, change func(*fixture), changes []string, calls ...string) {
+		f := newFixture(ctx)
+		if from == 1 { // the table entries that start with one member also cover a crash at each step of the bootstrap
+			f.create(from)
+			f.reconcileUntilReady()
+		} else {
+			f.bootstrap(from)
+		}
+		before := len(f.fake.ChangeLog())
+		change(f)
+		crashedAfter := f.reconcileUntilReady()
+		Expect(f.fake.ChangeLog()[before:]).To(Equal(changes))
+		Expect(f.fake.ReachabilityFailures()).To(BeEmpty(), "a member could not be reached by another")
+		for _, call := range calls {
+			Expect(crashedAfter).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
+		}
+	},
 	Entry("scaling up", int32(1), func(f *fixture) { f.scale(3) },
 		[]string{"add x-1", "promote x-1", "add x-2", "promote x-2"},
 		"add http://x-1", "patch x-members", "patch x", "patch data-x-1", "promote", "add http://x-2", "patch data-x-2", "status"),
@@ -66,11 +67,15 @@ var _ = DescribeTable("An operator that crashes after each write", func(ctx Spec
 		f.edit(withKeyspaces)
 	},
 		[]string{"move x-1"},
-		"patch x-members", "patch x", "patch x-keyspaces", "delete x-2", "delete x-1", "move", "delete x-0", "patch x-keyspaces-ipv4-0", "status"),
+		"patch x-members", "patch x", "patch x-keyspaces", "delete x-2", "delete x-1", "move", "delete x-0",
+		"patch x-keyspaces-ipv4-0", "status"),
 	Entry("moving to another storage class", int32(3), func(f *fixture) {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("fixed") })
 	},
-		[]string{"remove x-2", "add x-2", "promote x-2", "remove x-1", "add x-1", "promote x-1", "move x-1", "remove x-0", "add x-0", "promote x-0"},
+		[]string{
+			"remove x-2", "add x-2", "promote x-2", "remove x-1", "add x-1", "promote x-1", "move x-1", "remove x-0",
+			"add x-0", "promote x-0",
+		},
 		"delete x", "patch x", "remove", "delete data-x-2", "delete data-x-0", "promote"),
 	Entry("expanding volumes when the data exceeds the quota", int32(3), func(f *fixture) {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {

@@ -66,7 +66,8 @@ var _ = Describe("After data loss, the operator", func() {
 			stalled := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Reason).To(Equal("QuorumLost"))
-			g.Expect(stalled.Message).To(And(ContainSubstring("member 3 is the most up-to-date"), ContainSubstring(v1alpha1.AnnotationRecoverQuorum)))
+			g.Expect(stalled.Message).
+				To(And(ContainSubstring("member 3 is the most up-to-date"), ContainSubstring(v1alpha1.AnnotationRecoverQuorum)))
 		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 
@@ -114,7 +115,9 @@ var _ = Describe("After data loss, the operator", func() {
 		f.awaitReady()
 		before := len(f.fake.ChangeLog())
 		f.loseData("x-1", "x-2")
-		Eventually(func() string { return f.condition(v1alpha1.ConditionStalled) }).WithTimeout(waitTimeout).Should(ContainSubstring("recover-quorum to x/2,"))
+		Eventually(func() string {
+			return f.condition(v1alpha1.ConditionStalled)
+		}).WithTimeout(waitTimeout).Should(ContainSubstring("recover-quorum to x/2,"))
 		Consistently(func() []string { return f.fake.ChangeLog()[before:] }, "2s").Should(BeEmpty())
 		allow("x/2")
 		Eventually(f.fake.ChangeLog).WithTimeout(waitTimeout).Should(ContainElement("force x-0"))

@@ -176,7 +176,8 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 		body, err := json.Marshal(withValue(object, root, path, value))
 		Expect(err).NotTo(HaveOccurred())
 		variant := reflect.New(reflect.TypeOf(stored).Elem()).Interface().(client.Object)
-		err = req.Namespace(stored.GetNamespace()).Resource(strings.ToLower(gvk.Kind)+"s").Param("dryRun", "All").Body(body).Do(ctx).Into(variant)
+		err = req.Namespace(stored.GetNamespace()).Resource(strings.ToLower(gvk.Kind)+"s").Param("dryRun", "All").
+			Body(body).Do(ctx).Into(variant)
 		if apierrors.IsInvalid(err) {
 			if !mentionsField(err, path) {
 				untested = append(untested, what+": "+err.Error())

@@ -64,7 +64,9 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 		return err
 	case missing != "":
 		pod.Status.Phase = corev1.PodPending
-		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: "CreateContainerConfigError", Message: fmt.Sprintf("secret %q not found", missing)}
+		status.State.Waiting = &corev1.ContainerStateWaiting{
+			Reason: "CreateContainerConfigError", Message: fmt.Sprintf("secret %q not found", missing),
+		}
 	case strings.HasSuffix(pod.Spec.Containers[0].Image, missingTag):
 		pod.Status.Phase = corev1.PodPending
 		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff", Message: "no such image"}
@@ -76,7 +78,9 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 			status.State.Running = &corev1.ContainerStateRunning{StartedAt: pod.CreationTimestamp}
 			break
 		}
-		status.State.Terminated = &corev1.ContainerStateTerminated{ExitCode: exit, Message: message, Reason: "Completed", FinishedAt: metav1.Now()}
+		status.State.Terminated = &corev1.ContainerStateTerminated{
+			ExitCode: exit, Message: message, Reason: "Completed", FinishedAt: metav1.Now(),
+		}
 		pod.Status.Phase = corev1.PodSucceeded
 		if exit != 0 {
 			pod.Status.Phase, status.State.Terminated.Reason = corev1.PodFailed, "Error"
@@ -94,7 +98,9 @@ var _ = Describe("The fake kubelet", func() {
 	It("runs a Job's command once, even if its cache is stale", func(ctx SpecContext) {
 		pod := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, GenerateName: "job-"},
-			Spec:       corev1.PodSpec{NodeName: nodeName, Containers: []corev1.Container{{Name: resources.MemberContainerName, Image: "test"}}},
+			Spec: corev1.PodSpec{
+				NodeName: nodeName, Containers: []corev1.Container{{Name: resources.MemberContainerName, Image: "test"}},
+			},
 		}
 		Expect(kube.Create(ctx, pod)).To(Succeed())
 		DeferCleanup(func(ctx SpecContext) { Expect(kube.Delete(ctx, pod, client.GracePeriodSeconds(0))).To(Succeed()) })
@@ -155,7 +161,9 @@ type fakeStore struct {
 }
 
 func newFakeStore() *fakeStore {
-	return &fakeStore{artifacts: map[string]metav1.Time{}, failureReason: func(string) string { return "" }, hold: func(string) bool { return false }}
+	return &fakeStore{
+		artifacts: map[string]metav1.Time{}, failureReason: func(string) string { return "" }, hold: func(string) bool { return false },
+	}
 }
 
 func (s *fakeStore) run(args []string) (string, int32, bool) {
@@ -192,8 +200,9 @@ func (s *fakeStore) run(args []string) (string, int32, bool) {
 func backupNameOf(artifact string) string { return strings.Split(artifact, "/")[2] }
 
 func manifestAt(at metav1.Time) string {
-	return fmt.Sprintf(`{"format":1,"createdAt":%q,"clusterID":"c1","memberID":"m","version":"0.1.0","revision":42,"raftIndex":50,"raftTerm":2,`+
-		`"keys":7,"hash":9,"snapshotBytes":1000,"storedBytes":100,"snapshotSHA256":"aa","storedSHA256":"bb","compression":"zstd","verified":"checksum"}`,
+	return fmt.Sprintf(
+		`{"format":1,"createdAt":%q,"clusterID":"c1","memberID":"m","version":"0.1.0","revision":42,"raftIndex":50,"raftTerm":2,`+
+			`"keys":7,"hash":9,"snapshotBytes":1000,"storedBytes":100,"snapshotSHA256":"aa","storedSHA256":"bb","compression":"zstd","verified":"checksum"}`,
 		at.UTC().Format("2006-01-02T15:04:05.999999999Z07:00"))
 }
 

@@ -193,7 +193,8 @@ func resizeBlockedByPod(pvc *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool
 	case classResizeOnRestart:
 		note.Type = corev1.PersistentVolumeClaimFileSystemResizePending
 	case classResizeOffline:
-		note.Type, note.Message = corev1.PersistentVolumeClaimControllerResizeError, "rpc error: code = FailedPrecondition desc = volume is in use"
+		note.Type, note.Message = corev1.PersistentVolumeClaimControllerResizeError,
+			"rpc error: code = FailedPrecondition desc = volume is in use"
 	default:
 		return false
 	}
@@ -212,7 +213,9 @@ func resizeBlockedByPod(pvc *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool
 
 // startServer starts a fake server with the pod's config. Like a real server, it exits immediately if there
 // is no config.
-func (k *kubelet) startServer(ctx context.Context, fake *membertest.FakeCluster, pod *corev1.Pod, cluster, volume string) (membertest.ExitCode, error) {
+func (k *kubelet) startServer(
+	ctx context.Context, fake *membertest.FakeCluster, pod *corev1.Pod, cluster, volume string,
+) (membertest.ExitCode, error) {
 	settings := &corev1.ConfigMap{}
 	err := k.client.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: resources.ConfigMapName(cluster)}, settings)
 	if err != nil {
@@ -250,7 +253,9 @@ func (k *kubelet) startServer(ctx context.Context, fake *membertest.FakeCluster,
 func (k *kubelet) reportStatus(ctx context.Context, pod *corev1.Pod, exit membertest.ExitCode, ready bool) error {
 	old := pod.DeepCopy()
 	now := metav1.Now()
-	status := corev1.ContainerStatus{Name: resources.MemberContainerName, Image: "test", ImageID: "test", Ready: ready, Started: ptr.To(exit == membertest.StillRunning)}
+	status := corev1.ContainerStatus{
+		Name: resources.MemberContainerName, Image: "test", ImageID: "test", Ready: ready, Started: ptr.To(exit == membertest.StillRunning),
+	}
 	switch exit {
 	case membertest.StillRunning:
 		status.State.Running = &corev1.ContainerStateRunning{}
@@ -272,7 +277,8 @@ func (k *kubelet) reportStatus(ctx context.Context, pod *corev1.Pod, exit member
 		want = corev1.ConditionTrue
 	}
 	if c := readyCondition(pod); c == nil {
-		pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.PodReady, Status: want, LastTransitionTime: now})
+		pod.Status.Conditions = append(pod.Status.Conditions,
+			corev1.PodCondition{Type: corev1.PodReady, Status: want, LastTransitionTime: now})
 	} else if c.Status != want {
 		c.Status, c.LastTransitionTime = want, now
 	}

@@ -77,10 +77,13 @@ func (f *fixture) runRestoreSubcommand(verb string, args []string, a fakeArtifac
 	}
 	switch verb {
 	case "verify":
-		result["manifest"] = map[string]any{"format": 1, "createdAt": metav1.Now(), "clusterID": "c1", "revision": artifactRevision, "encryption": a.encryption}
+		result["manifest"] = map[string]any{
+			"format": 1, "createdAt": metav1.Now(), "clusterID": "c1", "revision": artifactRevision, "encryption": a.encryption,
+		}
 	case "restore":
 		bump, _ := strconv.ParseInt(set["bump-revision"], 10, 64) // the bump is 0 if the flag is absent
-		f.fake.RestoreVolume(volume, set["name"], set["initial-advertise-peer-urls"], set["initial-cluster-token"], uint64(artifactRevision+bump))
+		f.fake.RestoreVolume(volume, set["name"], set["initial-advertise-peer-urls"], set["initial-cluster-token"],
+			uint64(artifactRevision+bump))
 		if a.broken {
 			f.fake.WipeVolume(volume)
 		}

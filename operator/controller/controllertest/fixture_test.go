@@ -214,14 +214,17 @@ func (f *fixture) reconciler(c client.Client, live client.Reader, access member.
 	// Status timestamps have a resolution of one second.
 	limits.PeerURLChangeInterval, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second
 	return &controller.ClusterReconciler{
-		Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1", UIDPolicy: f.users, PlannerLimits: limits, Now: time.Now,
+		Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1",
+		UIDPolicy: f.users, PlannerLimits: limits, Now: time.Now,
 		NewMemberClient: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
 			f.fake.SetClientPasswords(c.RootPasswords)
 			return access
 		},
-		WatchNamespace:       f.namespace,
-		ClusterDomain:        "kube.test",
-		CertificateLifetimes: pki.Lifetimes{CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour, SecretPropagationDelay: 300 * time.Millisecond},
+		WatchNamespace: f.namespace,
+		ClusterDomain:  "kube.test",
+		CertificateLifetimes: pki.Lifetimes{
+			CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour, SecretPropagationDelay: 300 * time.Millisecond,
+		},
 		RequeueIntervals: controller.RequeueIntervals{
 			// Watch events trigger most reconciles. Shorter requeue intervals would only add reconciles that
 			// have nothing to do.

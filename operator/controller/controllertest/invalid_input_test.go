@@ -14,7 +14,8 @@ var _ = Describe("Invalid input", func() {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("nowhere") })
-		f.awaitStalled(v1alpha1.ReasonStorageClassMissing, "the storage class nowhere does not exist; create it, or change spec.storage.storageClassName")
+		f.awaitStalled(v1alpha1.ReasonStorageClassMissing,
+			"the storage class nowhere does not exist; create it, or change spec.storage.storageClassName")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("fixed") })
 		f.awaitReady()
 		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)).To(BeNil())
@@ -24,7 +25,9 @@ var _ = Describe("Invalid input", func() {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = nil })
-		f.awaitStalled(v1alpha1.ReasonStorageClassMissing, "no volume can be provisioned for PVC data-x-0: it has no storage class and there is no default StorageClass; set spec.storage.storageClassName")
+		f.awaitStalled(v1alpha1.ReasonStorageClassMissing,
+			"no volume can be provisioned for PVC data-x-0: "+
+				"it has no storage class and there is no default StorageClass; set spec.storage.storageClassName")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("grows") })
 		f.awaitReady()
 	})
@@ -42,7 +45,8 @@ var _ = Describe("Invalid input", func() {
 		f.awaitReady()
 		before, ids := f.pods(), f.memberIDs()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "other.test/metastore" + missingTag })
-		f.awaitStalled(v1alpha1.ReasonPodCannotStart, "pod x-2 cannot pull its image other.test/metastore"+missingTag+"; set spec.version or spec.image to an existing image")
+		f.awaitStalled(v1alpha1.ReasonPodCannotStart,
+			"pod x-2 cannot pull its image other.test/metastore"+missingTag+"; set spec.version or spec.image to an existing image")
 		Expect(f.cluster().Status.ReadyReplicas).To(BeEquivalentTo(2))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "" })
 		f.awaitReady()

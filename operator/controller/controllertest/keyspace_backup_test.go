@@ -43,7 +43,8 @@ func ownedByKeyspace(k *v1alpha1.MetaStoreKeyspace) []metav1.OwnerReference {
 func (f *backupFixture) setKeyspaceReady(k *v1alpha1.MetaStoreKeyspace, status metav1.ConditionStatus, reason string) {
 	GinkgoHelper()
 	k.Status.Keyspace, k.Status.SecretName = k.Name, k.Name+"-keyspace"
-	meta.SetStatusCondition(&k.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionReady, Status: status, Reason: reason, Message: "it says so"})
+	meta.SetStatusCondition(&k.Status.Conditions,
+		metav1.Condition{Type: v1alpha1.ConditionReady, Status: status, Reason: reason, Message: "it says so"})
 	Expect(kube.Status().Update(f.ctx, k)).To(Succeed())
 }
 
@@ -114,7 +115,9 @@ var _ = Describe("A backup of a keyspace", func() {
 		f.createReadyKeyspace(f.name)
 		f.createSchedule(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) { forKeyspace(f.name)(&s.Spec.Template.Spec) })
 		clusterBackup := f.createBackup("of-the-cluster")
-		patchObject(ctx, clusterBackup, func(b *v1alpha1.MetaStoreBackup) { b.Labels = map[string]string{v1alpha1.LabelSchedule: "hourly"} })
+		patchObject(ctx, clusterBackup, func(b *v1alpha1.MetaStoreBackup) {
+			b.Labels = map[string]string{v1alpha1.LabelSchedule: "hourly"}
+		})
 		f.awaitOutcome("of-the-cluster", backup.OutcomeComplete)
 		for range 3 {
 			f.now = f.now.Add(time.Hour)

@@ -22,7 +22,8 @@ var _ = Describe("A keyspace whose cluster changes", func() {
 		f := &keyspaceFixture{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
 		f.writeTLSSecret("mine", newUserCA(), append(f.memberDNSNames(), "localhost", "*."+f.domain())...)
 		f.startCluster(withTLS(v1alpha1.TLSPermissive, v1alpha1.TLSRequired, userSecretSource), func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef = v1alpha1.ClientCertificatesRequired, userSecretSource.SecretRef
+			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef =
+				v1alpha1.ClientCertificatesRequired, userSecretSource.SecretRef
 		})
 		f.startKeyspaceController(func(r *controller.KeyspaceReconciler) {
 			r.RequeueIntervals.WaitingPollInterval, r.RequeueIntervals.IdlePollInterval = time.Hour, time.Hour
@@ -33,7 +34,9 @@ var _ = Describe("A keyspace whose cluster changes", func() {
 		By("trusting a new CA before members present its certificates")
 		next := newUserCA()
 		patchObject(ctx, f.secret("mine"), func(s *corev1.Secret) { s.Data["ca.crt"] = append(s.Data["ca.crt"], next.Cert...) })
-		Eventually(func() string { return string(f.secret("blue-keyspace").Data["ca.crt"]) }).WithTimeout(waitTimeout).Should(ContainSubstring(string(next.Cert)))
+		Eventually(func() string {
+			return string(f.secret("blue-keyspace").Data["ca.crt"])
+		}).WithTimeout(waitTimeout).Should(ContainSubstring(string(next.Cert)))
 
 		By("requiring client certificates once the members require TLS")
 		members, endpoints := f.operatorClient()

@@ -21,7 +21,9 @@ func (d crashingKeyspaces) CreateKeyspace(ctx context.Context, endpoints []strin
 	return d.calls.record("make", "keyspace", d.KeyspaceAdmin.CreateKeyspace(ctx, endpoints, name, s))
 }
 
-func (d crashingKeyspaces) UpdateKeyspaceSettings(ctx context.Context, endpoints []string, name string, from, to member.KeyspaceSettings) error {
+func (d crashingKeyspaces) UpdateKeyspaceSettings(
+	ctx context.Context, endpoints []string, name string, from, to member.KeyspaceSettings,
+) error {
 	return d.calls.record("change", "keyspace", d.KeyspaceAdmin.UpdateKeyspaceSettings(ctx, endpoints, name, from, to))
 }
 

@@ -117,7 +117,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(func() string {
 			if len(f.dnsRecords()) > 0 {
 				for name, p := range f.pods() {
-					Expect(p.Annotations).To(HaveKey(resources.AnnotationServesKeyspaces), "%s would route clients to the default keyspace", name)
+					Expect(p.Annotations).To(HaveKey(resources.AnnotationServesKeyspaces),
+						"%s would route clients to the default keyspace", name)
 				}
 			}
 			return f.keyspacesReady()
@@ -144,7 +145,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		stop = f.startOperator()
 
 		By("deleting a keyspace")
-		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "k7"}})).To(Succeed())
+		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "k7"}})).
+			To(Succeed())
 		delete(wanted, resources.KeyspaceName(f.namespace, "k7"))
 		Eventually(f.dnsRecords).WithTimeout(waitTimeout).Should(Equal(wanted))
 
@@ -155,7 +157,9 @@ var _ = Describe("The keyspaces of a cluster", func() {
 			f.kubelet.hold(&pod, true)
 			f.markUnready(pod)
 		}
-		Eventually(func() string { return f.condition(v1alpha1.ConditionAllMembersReady) }).WithTimeout(waitTimeout).Should(HavePrefix("False"))
+		Eventually(func() string {
+			return f.condition(v1alpha1.ConditionAllMembersReady)
+		}).WithTimeout(waitTimeout).Should(HavePrefix("False"))
 		for _, pod := range f.pods() {
 			f.kubelet.hold(&pod, false)
 		}
@@ -185,7 +189,9 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.create(1, withKeyspaces)
 		var tenants []*corev1.Namespace
 		for _, color := range []string{"green", "red"} {
-			n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-", Labels: map[string]string{"color": color, "spec": f.namespace}}}
+			n := &corev1.Namespace{
+				ObjectMeta: metav1.ObjectMeta{GenerateName: "t-", Labels: map[string]string{"color": color, "spec": f.namespace}},
+			}
 			Expect(kube.Create(ctx, n)).To(Succeed())
 			tenants = append(tenants, n)
 		}
@@ -204,7 +210,9 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		}
 		allow(v1alpha1.AllowedNamespaces{From: v1alpha1.NamespacesAll})
 		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(own, green, red))
-		allow(v1alpha1.AllowedNamespaces{From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"color": "green"}}})
+		allow(v1alpha1.AllowedNamespaces{
+			From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"color": "green"}},
+		})
 		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(green))
 		patchObject(ctx, tenants[1], func(n *corev1.Namespace) { n.Labels["color"] = "green" })
 		Eventually(names).WithTimeout(waitTimeout).Should(ConsistOf(green, red))
@@ -264,7 +272,9 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
 		wanted := resources.ServerCertDNSNames(f.cluster(), resources.RoleClient, "kube.test")
 		Expect(wanted).To(ContainElement(name))
-		Eventually(func() []string { return pki.MissingSubjectAltNames(f.secret("x-tls").Data["client.crt"], wanted...) }).WithTimeout(waitTimeout).Should(BeEmpty())
+		Eventually(func() []string {
+			return pki.MissingSubjectAltNames(f.secret("x-tls").Data["client.crt"], wanted...)
+		}).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("wait for a server version that supports keyspaces", func(ctx SpecContext) {
@@ -285,7 +295,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("False VersionTooOld"))
 		f.awaitReady()
 		Expect(f.keyspaceDomainSetting()).NotTo(BeEmpty(), "a restarted member would route its clients to the default keyspace")
-		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "blue"}})).To(Succeed())
+		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "blue"}})).
+			To(Succeed())
 		Eventually(f.keyspaceDomainSetting).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
@@ -299,7 +310,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.startOperator()
 		f.create(1, withKeyspaces)
 		f.awaitReady()
-		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("False NamesMissing: Service x-keyspaces already exists and is not managed by the operator"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).
+			Should(HavePrefix("False NamesMissing: Service x-keyspaces already exists and is not managed by the operator"))
 		Expect(kube.Delete(ctx, foreign)).To(Succeed())
 		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 	})
@@ -310,7 +322,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.startOperatorAs(config)
 		f.create(1, withKeyspaces)
 		f.awaitReady()
-		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("False NamesMissing: the operator is not permitted to read"))
+		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).
+			Should(HavePrefix("False NamesMissing: the operator is not permitted to read"))
 		upgrade()
 		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 	})

@@ -58,7 +58,8 @@ var _ = Describe("A keyspace with a final backup", Ordered, func() {
 		Expect(kube.Delete(ctx, f.keyspace("busy"))).To(Succeed())
 		name := resources.KeyspaceName(f.namespace, "busy")
 		Eventually(f.keyspaceCondition("busy", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(
-			HavePrefix("True LastBackupFailed: Cannot delete keyspace " + name + " yet, because it has changed since its final backup " + name + "-final-"))
+			HavePrefix("True LastBackupFailed: Cannot delete keyspace " + name +
+				" yet, because it has changed since its final backup " + name + "-final-"))
 		Expect(b.store.recordedCalls()).To(ContainElement(HaveSuffix("-2")))
 		patchObject(ctx, f.keyspace("busy"), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceRetain })
 		f.awaitGone(ctx, "busy")
@@ -73,7 +74,8 @@ var _ = Describe("A keyspace with a final backup", Ordered, func() {
 		b.store.setHooks(nil, func(verb string) bool { return verb == "take" })
 		Expect(kube.Delete(ctx, f.keyspace("shared"))).To(Succeed())
 		name := resources.KeyspaceName(f.namespace, "shared")
-		Eventually(f.keyspaceCondition("shared", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HavePrefix("False LastBackup: Keyspace " + name + " will be deleted after MetaStoreBackup "))
+		Eventually(f.keyspaceCondition("shared", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+			Should(HavePrefix("False LastBackup: Keyspace " + name + " will be deleted after MetaStoreBackup "))
 		s := f.secret("shared-keyspace")
 		_, err := f.connectTo(s, s).UserAdd(ctx, "somebody", "secret")
 		Expect(err).NotTo(HaveOccurred())
@@ -87,8 +89,11 @@ var _ = Describe("A keyspace with a final backup", Ordered, func() {
 		f.awaitKeyspace("tidy")
 		b.store.setHooks(nil, func(verb string) bool { return verb == "take" })
 		Expect(kube.Delete(ctx, f.keyspace("tidy"), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
-		Eventually(func() *metav1.Time { return f.secret("tidy-keyspace").DeletionTimestamp }).WithTimeout(waitTimeout).ShouldNot(BeNil(), "the Secret was not marked for deletion")
-		Eventually(f.keyspaceCondition("tidy", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(ContainSubstring("will be deleted after MetaStoreBackup "))
+		Eventually(func() *metav1.Time {
+			return f.secret("tidy-keyspace").DeletionTimestamp
+		}).WithTimeout(waitTimeout).ShouldNot(BeNil(), "the Secret was not marked for deletion")
+		Eventually(f.keyspaceCondition("tidy", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+			Should(ContainSubstring("will be deleted after MetaStoreBackup "))
 		Expect(f.secret("tidy-keyspace").Data).To(HaveKey("endpoint"))
 		b.store.setHooks(nil, func(string) bool { return false })
 		f.awaitGone(ctx, "tidy")
@@ -153,7 +158,8 @@ var _ = Describe("A keyspace with a final backup", Ordered, func() {
 			Expect(kube.Get(ctx, client.ObjectKey{Namespace: n.Name, Name: "blue-keyspace"}, s)).To(Succeed())
 			return s.DeletionTimestamp != nil
 		}).WithTimeout(waitTimeout).Should(BeTrue())
-		Eventually(ready).WithTimeout(waitTimeout).Should(HavePrefix("False NamespaceDeleted: Cannot take the final backup, because the namespace is being deleted"))
+		Eventually(ready).WithTimeout(waitTimeout).
+			Should(HavePrefix("False NamespaceDeleted: Cannot take the final backup, because the namespace is being deleted"))
 		patchObject(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceRetain })
 		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(Equal("patch blue-keyspace"), "the finalizer of the Secret")
 		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(Equal("patch blue"), "the finalizer")
@@ -177,18 +183,22 @@ var _ = Describe("A keyspace with BackupThenDelete in the namespace of its clust
 		f := newKeyspaceFixture(ctx)
 		f.createKeyspace("blue", withKeyspaceFinalBackup)
 		f.awaitKeyspace("blue")
-		Eventually(func() []string { return f.cluster().Finalizers }).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerBackup))
+		Eventually(func() []string {
+			return f.cluster().Finalizers
+		}).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerBackup))
 		k, pvc := f.keyspace("blue"), f.pvcs()["data-x-0"]
 		Expect(kube.Delete(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.namespace}})).To(Succeed())
 		f.awaitReason("NamespaceDeleted")
-		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(ContainSubstring("the cluster is being deleted too"))
+		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+			Should(ContainSubstring("the cluster is being deleted too"))
 		Expect(f.pvcs()["data-x-0"].Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces, c.Spec.DeletionPolicy = nil, v1alpha1.DeletionDelete
 		})
 		awaitDeleted(ctx, &pvc)
-		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True ClusterMissing"))
+		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).
+			Should(HavePrefix("True ClusterMissing"))
 		patchObject(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceRetain })
 		awaitDeleted(ctx, k)
 	})

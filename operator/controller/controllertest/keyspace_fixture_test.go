@@ -73,7 +73,10 @@ func (f *keyspaceFixture) startMember() {
 		"--listen-peer-urls=http://" + peer, "--initial-advertise-peer-urls=http://" + peer, "--initial-cluster=x-0=http://" + peer}
 	if f.cluster().Spec.TLS != nil {
 		scheme = "https"
-		for flag, key := range map[string]string{"cert-file": "client.crt", "key-file": "client.key", "trusted-ca-file": "client-ca.crt", "admin-trusted-ca-file": "admin-ca.crt"} {
+		for flag, key := range map[string]string{
+			"cert-file": "client.crt", "key-file": "client.key", "trusted-ca-file": "client-ca.crt",
+			"admin-trusted-ca-file": "admin-ca.crt",
+		} {
 			file := filepath.Join(dir, key)
 			Expect(os.WriteFile(file, f.secret("x-tls").Data[key], 0o600)).To(Succeed())
 			args = append(args, "--"+flag+"="+file)
@@ -91,7 +94,10 @@ func (f *keyspaceFixture) startMember() {
 		_ = cmd.Process.Kill()
 		<-ended
 	})
-	Eventually(func() error { _, err := f.serverKeyspace("none"); return err }).WithTimeout(waitTimeout).Should(MatchError(member.ErrKeyspaceNotFound))
+	Eventually(func() error {
+		_, err := f.serverKeyspace("none")
+		return err
+	}).WithTimeout(waitTimeout).Should(MatchError(member.ErrKeyspaceNotFound))
 }
 
 func (f *keyspaceFixture) domain() string { return "x-keyspaces." + f.namespace + ".svc" }
@@ -114,7 +120,9 @@ func realMembers(c member.Credentials) *member.EtcdClient {
 }
 
 // connector finds the cluster's members as the operator does, but redirects to the real member, if any.
-func (f *fixture) connector(c client.Client, live client.Reader) func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
+func (f *fixture) connector(
+	c client.Client, live client.Reader,
+) func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
 	r := f.reconciler(c, live, f.fake)
 	return func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
 		found, err := r.ResolveMemberConnection(ctx, c)
@@ -182,7 +190,8 @@ func conditionOf(all []metav1.Condition, conditionType string) string {
 
 func (f *keyspaceFixture) awaitKeyspace(name string) {
 	GinkgoHelper()
-	Eventually(f.keyspaceCondition(name, v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HavePrefix("True"), func() string { return strings.Join(f.events.all(), "\n") })
+	Eventually(f.keyspaceCondition(name, v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+		Should(HavePrefix("True"), func() string { return strings.Join(f.events.all(), "\n") })
 }
 
 // connectTo returns a client for the keyspace of Secret s that presents the client certificate in

@@ -24,7 +24,8 @@ var _ = Describe("A cluster's keyspace limits", func() {
 		Expect(s.Data).To(HaveLen(1))
 		Expect(string(s.Data["endpoint"])).To(HavePrefix("http://"))
 		Expect(f.tryAccess(s, s)()).To(Succeed())
-		Expect(f.keyspaceCondition("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("False NoTLS: Anyone who can reach the members can use the keyspace"))
+		Expect(f.keyspaceCondition("blue", v1alpha1.ConditionIsolated)()).
+			To(HavePrefix("False NoTLS: Anyone who can reach the members can use the keyspace"))
 
 		By("setting and removing limits")
 		settings := func() member.KeyspaceSettings {
@@ -40,8 +41,10 @@ var _ = Describe("A cluster's keyspace limits", func() {
 				Quota: ptr.To(resource.MustParse("1Gi")), RequestsPerSecond: ptr.To(int64(500)), Watchers: ptr.To(int64(100)),
 			}
 		})
-		Eventually(settings).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{QuotaBytes: 1 << 30, RequestsPerSecond: 500, MaxWatchers: 50}))
-		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HaveSuffix("; the cluster's limits cap it at quota 1Gi instead of 5Gi"))
+		Eventually(settings).WithTimeout(waitTimeout).
+			Should(Equal(member.KeyspaceSettings{QuotaBytes: 1 << 30, RequestsPerSecond: 500, MaxWatchers: 50}))
+		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+			Should(HaveSuffix("; the cluster's limits cap it at quota 1Gi instead of 5Gi"))
 		Expect(f.keyspace("blue").Status.QuotaBytes).To(BeEquivalentTo(1 << 30))
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.Limits = nil })

@@ -90,7 +90,9 @@ func (f *keyspaceFixture) awaitKeyspaceRestore(name, outcome string) string {
 			return ""
 		}
 		return conditionOf(r.Status.Conditions, outcome)
-	}).WithTimeout(waitTimeout).Should(HavePrefix("True"), func() string { return conditionOf(r.Status.Conditions, v1alpha1.ConditionReady) })
+	}).WithTimeout(waitTimeout).Should(HavePrefix("True"), func() string {
+		return conditionOf(r.Status.Conditions, v1alpha1.ConditionReady)
+	})
 	return conditionOf(r.Status.Conditions, outcome)
 }
 
@@ -196,46 +198,48 @@ var _ = Describe("A keyspace restore", Ordered, func() {
 		Expect(f.read("kept")).To(Equal("new"))
 	})
 
-	DescribeTable("finishes before clients get access, if it bootstraps the keyspace", func(ctx SpecContext, name string, keyspaceFirst bool) {
-		hanging := make(chan struct{})
-		f.fakeLoadJobs(func() bool {
-			select {
-			case <-hanging:
-				return false
-			default:
-				return true
+	DescribeTable("finishes before clients get access, if it bootstraps the keyspace",
+		func(ctx SpecContext, name string, keyspaceFirst bool) {
+			hanging := make(chan struct{})
+			f.fakeLoadJobs(func() bool {
+				select {
+				case <-hanging:
+					return false
+				default:
+					return true
+				}
+			}, whole)
+			awaits := func() {
+				Eventually(f.keyspaceCondition(name, v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+					Should(HavePrefix("False AwaitingRestore: Clients can use the keyspace once MetaStoreRestore begin-" + name))
 			}
-		}, whole)
-		awaits := func() {
-			Eventually(f.keyspaceCondition(name, v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HavePrefix("False AwaitingRestore: Clients can use the keyspace once MetaStoreRestore begin-" + name))
-		}
-		if keyspaceFirst {
-			f.createKeyspace(name, keyspaceBootstrapFrom("begin-"+name))
+			if keyspaceFirst {
+				f.createKeyspace(name, keyspaceBootstrapFrom("begin-"+name))
+				awaits()
+				f.createKeyspaceRestore(name, "begin-"+name)
+			} else {
+				f.createKeyspaceRestore(name, "begin-"+name)
+				f.createKeyspace(name, keyspaceBootstrapFrom("begin-"+name))
+			}
+			Eventually(f.jobs).WithTimeout(waitTimeout).Should(HaveLen(1))
 			awaits()
-			f.createKeyspaceRestore(name, "begin-"+name)
-		} else {
-			f.createKeyspaceRestore(name, "begin-"+name)
-			f.createKeyspace(name, keyspaceBootstrapFrom("begin-"+name))
-		}
-		Eventually(f.jobs).WithTimeout(waitTimeout).Should(HaveLen(1))
-		awaits()
-		Expect(f.keyspace(name).Status.SecretName).To(BeEmpty())
-		Expect(f.keyspace(name).Status.Endpoints).To(BeEmpty())
-		err := kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name + "-keyspace"}, &corev1.Secret{})
-		Expect(apierrors.IsNotFound(err)).To(BeTrue(), "clients can connect to an empty keyspace")
+			Expect(f.keyspace(name).Status.SecretName).To(BeEmpty())
+			Expect(f.keyspace(name).Status.Endpoints).To(BeEmpty())
+			err := kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name + "-keyspace"}, &corev1.Secret{})
+			Expect(apierrors.IsNotFound(err)).To(BeTrue(), "clients can connect to an empty keyspace")
 
-		close(hanging)
-		f.awaitKeyspaceRestore("begin-"+name, v1alpha1.ConditionComplete)
-		f.awaitKeyspace(name)
-		Expect(f.read(name)).To(Equal("restored"))
-		earlier := f.secret(name + "-keyspace-restore")
-		Expect(f.tryAccess(earlier, earlier)()).NotTo(Succeed())
+			close(hanging)
+			f.awaitKeyspaceRestore("begin-"+name, v1alpha1.ConditionComplete)
+			f.awaitKeyspace(name)
+			Expect(f.read(name)).To(Equal("restored"))
+			earlier := f.secret(name + "-keyspace-restore")
+			Expect(f.tryAccess(earlier, earlier)()).NotTo(Succeed())
 
-		By("deleting the restore: the keyspace stays ready")
-		f.deleteRestore("begin-" + name)
-		patchObject(ctx, f.keyspace(name), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.History = "5m" })
-		f.awaitKeyspace(name)
-	},
+			By("deleting the restore: the keyspace stays ready")
+			f.deleteRestore("begin-" + name)
+			patchObject(ctx, f.keyspace(name), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.History = "5m" })
+			f.awaitKeyspace(name)
+		},
 		Entry("the keyspace is created first", "first", true),
 		Entry("the restore is created first", "second", false),
 	)
@@ -245,7 +249,9 @@ var _ = Describe("A keyspace restore", Ordered, func() {
 		f.createKeyspace("damaged", keyspaceBootstrapFrom("of-damaged"))
 		f.createKeyspaceRestore("damaged", "of-damaged")
 		Expect(f.awaitKeyspaceRestore("of-damaged", v1alpha1.ConditionFailed)).To(HavePrefix("True Corrupt"))
-		Eventually(f.keyspaceCondition("damaged", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(And(HavePrefix("True AwaitingRestore"), ContainSubstring("the restore failed, so delete and recreate it: the artifact says so")))
+		Eventually(f.keyspaceCondition("damaged", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).
+			Should(And(HavePrefix("True AwaitingRestore"),
+				ContainSubstring("the restore failed, so delete and recreate it: the artifact says so")))
 		f.fakeLoadJobs(never, whole)
 		f.deleteRestore("of-damaged")
 		f.createKeyspaceRestore("damaged", "of-damaged")
@@ -253,15 +259,17 @@ var _ = Describe("A keyspace restore", Ordered, func() {
 		Expect(f.read("damaged")).To(Equal("restored"))
 	})
 
-	DescribeTable("keeps data that was written while the keyspace waited for the restore", func(name string, fill func(keyspace string), want string) {
-		f.createKeyspace(name, keyspaceBootstrapFrom("of-"+name))
-		Eventually(f.keyspaceCondition(name, v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HavePrefix("False AwaitingRestore"))
-		fill(name)
-		f.awaitKeyspace(name)
-		f.createKeyspaceRestore(name, "of-"+name)
-		Expect(f.awaitKeyspaceRestore("of-"+name, v1alpha1.ConditionFailed)).To(HavePrefix("True CarriedOut"))
-		Expect(f.read(name)).To(Equal(want))
-	},
+	DescribeTable("keeps data that was written while the keyspace waited for the restore",
+		func(name string, fill func(keyspace string), want string) {
+			f.createKeyspace(name, keyspaceBootstrapFrom("of-"+name))
+			Eventually(f.keyspaceCondition(name, v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+				Should(HavePrefix("False AwaitingRestore"))
+			fill(name)
+			f.awaitKeyspace(name)
+			f.createKeyspaceRestore(name, "of-"+name)
+			Expect(f.awaitKeyspaceRestore("of-"+name, v1alpha1.ConditionFailed)).To(HavePrefix("True CarriedOut"))
+			Expect(f.read(name)).To(Equal(want))
+		},
 		Entry("by hand", "filled", func(keyspace string) {
 			s := f.secret(keyspace + "-keyspace-restore")
 			_, err := f.connectTo(s, s).Put(f.ctx, "k", "by hand")

@@ -123,7 +123,8 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 			_, err = c.Put(ctx, strings.Repeat("x", i+1), strings.Repeat("x", 100_000))
 		}
 		Expect(err).To(MatchError(ContainSubstring("database space exceeded")))
-		Eventually(f.keyspaceCondition("full", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True Full: The keyspace has reached its quota of 1048576 bytes"))
+		Eventually(f.keyspaceCondition("full", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).
+			Should(HavePrefix("True Full: The keyspace has reached its quota of 1048576 bytes"))
 		Expect(f.metric("metastore_operator_keyspace_not_ready_since_timestamp_seconds", "keyspace")).To(HaveKey("full"))
 		patchObject(ctx, f.keyspace("full"), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("50Mi")) })
 		f.awaitKeyspace("full")
@@ -171,18 +172,24 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 		Eventually(func() string {
 			patchObject(ctx, f.secret("contested-keyspace"), func(s *corev1.Secret) { s.Data["endpoint"] = []byte("mine") })
 			return stalled()
-		}).WithTimeout(waitTimeout).Should(HavePrefix("True SecretContested: Another client keeps reverting the operator's changes to Secret contested-keyspace"))
+		}).WithTimeout(waitTimeout).
+			Should(HavePrefix("True SecretContested: Another client keeps reverting the operator's changes to Secret contested-keyspace"))
 		written := slices.DeleteFunc(f.events.all(), func(e string) bool {
-			return !strings.HasPrefix(e, "Normal WriteSecret SecretDiffers: Writing the keyspace's endpoint and credentials to Secret contested-keyspace")
+			return !strings.HasPrefix(e,
+				"Normal WriteSecret SecretDiffers: Writing the keyspace's endpoint and credentials to Secret contested-keyspace")
 		})
 		Expect(written).To(HaveLen(5))
 	})
 
 	It("leaves an unmanaged Secret unchanged", func(ctx SpecContext) {
-		foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "taken-keyspace"}, StringData: map[string]string{"endpoint": "mine"}}
+		foreign := &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "taken-keyspace"},
+			StringData: map[string]string{"endpoint": "mine"},
+		}
 		Expect(kube.Create(ctx, foreign)).To(Succeed())
 		f.createKeyspace("taken")
-		Eventually(f.keyspaceCondition("taken", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True SecretTaken: Secret taken-keyspace already exists and does not belong to this object"))
+		Eventually(f.keyspaceCondition("taken", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).
+			Should(HavePrefix("True SecretTaken: Secret taken-keyspace already exists and does not belong to this object"))
 		Expect(f.secret("taken-keyspace").Data).To(Equal(map[string][]byte{"endpoint": []byte("mine")}))
 		_, err := f.serverKeyspace("taken")
 		Expect(err).To(MatchError(member.ErrKeyspaceNotFound))
@@ -196,7 +203,8 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 		first := f.secret("again-keyspace")
 		_, err := f.connectTo(first, first).Put(ctx, "greeting", "hello")
 		Expect(err).NotTo(HaveOccurred())
-		found := ContainElement(HavePrefix("Warning Continue DataFound: Adopted the existing keyspace " + resources.KeyspaceName(f.namespace, "again") + " and its data"))
+		found := ContainElement(HavePrefix("Warning Continue DataFound: Adopted the existing keyspace " +
+			resources.KeyspaceName(f.namespace, "again") + " and its data"))
 		Expect(f.events.all()).NotTo(found)
 		f.deleteKeyspace(ctx, "again")
 		Eventually(func() bool {
@@ -226,7 +234,8 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 		Expect(r.NewKeyspaceClient(found.Credentials).DeleteKeyspace(ctx, found.Endpoints, name)).To(Succeed())
 
 		By("not reusing the name while the keyspace is soft-deleted")
-		Eventually(f.keyspaceCondition("lost", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True KeyspaceDeleted: "))
+		Eventually(f.keyspaceCondition("lost", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).
+			Should(HavePrefix("True KeyspaceDeleted: "))
 		Expect(membertest.PurgeDeletedKeyspaces(ctx, found.Endpoints, found.Credentials.TLS)).To(Succeed())
 		Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(
 			"Warning CreateKeyspace KeyspaceMissing: Keyspace " + name + " has disappeared from the cluster; recreating it empty"))
@@ -237,19 +246,24 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 	It("waits for its cluster, and reports why", func(ctx SpecContext) {
 		f.createKeyspace("early", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.ClusterRef.Name = "later" })
 		stalled := f.keyspaceCondition("early", v1alpha1.ConditionStalled)
-		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True ClusterMissing: MetaStoreCluster " + f.namespace + "/later does not exist"))
+		Eventually(stalled).WithTimeout(waitTimeout).
+			Should(HavePrefix("True ClusterMissing: MetaStoreCluster " + f.namespace + "/later does not exist"))
 		later := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "later"}}
 		later.Spec = v1alpha1.MetaStoreClusterSpec{Replicas: 1, Hibernated: true, Storage: f.cluster().Spec.Storage}
 		Expect(kube.Create(ctx, later)).To(Succeed())
 		Eventually(stalled).WithTimeout(waitTimeout).Should(HavePrefix("True KeyspacesDisabled: "))
 		patchObject(ctx, later, withKeyspaces)
-		Eventually(f.keyspaceCondition("early", v1alpha1.ConditionReconciling)).WithTimeout(waitTimeout).Should(HavePrefix("True ClusterUnavailable: "))
+		Eventually(f.keyspaceCondition("early", v1alpha1.ConditionReconciling)).WithTimeout(waitTimeout).
+			Should(HavePrefix("True ClusterUnavailable: "))
 
 		By("removing the finalizer once the cluster is gone")
 		patchObject(ctx, f.keyspace("early"), withDataDeletion)
-		Eventually(func() []string { return f.keyspace("early").Finalizers }).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerKeyspace))
+		Eventually(func() []string {
+			return f.keyspace("early").Finalizers
+		}).WithTimeout(waitTimeout).Should(ContainElement(v1alpha1.FinalizerKeyspace))
 		Expect(kube.Delete(ctx, f.keyspace("early"))).To(Succeed())
-		Eventually(f.keyspaceCondition("early", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HaveSuffix("to delete this object and keep the data, set spec.deletionPolicy to Retain"))
+		Eventually(f.keyspaceCondition("early", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).
+			Should(HaveSuffix("to delete this object and keep the data, set spec.deletionPolicy to Retain"))
 		Expect(kube.Delete(ctx, later)).To(Succeed())
 		f.awaitGone(ctx, "early")
 	})
@@ -270,9 +284,12 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 			Expect(kube.Get(ctx, client.ObjectKeyFromObject(k), k)).To(Succeed())
 			return conditionOf(k.Status.Conditions, v1alpha1.ConditionReady)
 		}
-		Expect(ready()).To(HavePrefix("False NamespaceNotAllowed: MetaStoreCluster " + f.namespace + "/x does not allow namespace " + n.Name))
+		Expect(ready()).
+			To(HavePrefix("False NamespaceNotAllowed: MetaStoreCluster " + f.namespace + "/x does not allow namespace " + n.Name))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.Keyspaces.AllowedNamespaces = &v1alpha1.AllowedNamespaces{From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"tenant": "yes"}}}
+			c.Spec.Keyspaces.AllowedNamespaces = &v1alpha1.AllowedNamespaces{
+				From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"tenant": "yes"}},
+			}
 		})
 		Expect(ready()).To(HavePrefix("False NamespaceNotAllowed: "))
 		patchObject(ctx, n, func(n *corev1.Namespace) { n.Labels["tenant"] = "yes" })

@@ -19,7 +19,8 @@ var _ = Describe("The only copy of the data", func() {
 		Expect(f.fake.UpdatePeerURL(ctx, nil, parseMember(f.memberIDs()["x-0"]), "http://x-0.x-peers.old-namespace.svc:2380")).To(Succeed())
 		f.reconcileUntilReady()
 		Expect(f.pvcs()["data-x-0"].UID).To(Equal(pvc.UID))
-		Expect(f.fake.Observe(ctx, []string{"http://x-0"}).Members[0].PeerURLs).To(Equal([]string{"http://x-0.x-peers." + f.namespace + ".svc:2380"}))
+		Expect(f.fake.Observe(ctx, []string{"http://x-0"}).Members[0].PeerURLs).
+			To(Equal([]string{"http://x-0.x-peers." + f.namespace + ".svc:2380"}))
 	})
 
 	It("keeps its pod when its PVC is deleted, until the data is replicated", func(ctx SpecContext) {

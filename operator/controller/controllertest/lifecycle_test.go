@@ -57,8 +57,11 @@ var _ = Describe("A cluster", func() {
 		Expect(status.ClusterID).To(Equal(formatID(f.fake.ClusterID())))
 		Expect(status.Leader).To(Equal("x-0"))
 		Expect(status.Operation).To(BeNil())
-		Expect(conditionTypes(status.Conditions)).To(ConsistOf("Ready", "Available", "AllMembersReady", "UpToDate", "ConfigValid", "StorageHealthy", "MembersSpread", "UpgradeFinished"))
-		Expect(f.condition(v1alpha1.ConditionMembersSpread)).To(HavePrefix("False MajorityOnOneNode: node " + nodeName + " runs 3 of 3 members"))
+		Expect(conditionTypes(status.Conditions)).
+			To(ConsistOf("Ready", "Available", "AllMembersReady", "UpToDate", "ConfigValid", "StorageHealthy",
+				"MembersSpread", "UpgradeFinished"))
+		Expect(f.condition(v1alpha1.ConditionMembersSpread)).
+			To(HavePrefix("False MajorityOnOneNode: node " + nodeName + " runs 3 of 3 members"))
 		settings := &corev1.ConfigMap{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.ConfigMapName(f.name)}, settings)).To(Succeed())
 		Expect(settings.Data).To(HaveLen(3))
@@ -163,7 +166,8 @@ var _ = Describe("A cluster", func() {
 		f.awaitReady()
 		ids, before := f.memberIDs(), podUIDs(f)
 		newest := f.pods()["x-2"].CreationTimestamp
-		Eventually(time.Now).WithTimeout(waitTimeout).Should(BeTemporally(">=", newest.Add(time.Second)), "timestamps have a resolution of one second")
+		Eventually(time.Now).WithTimeout(waitTimeout).
+			Should(BeTemporally(">=", newest.Add(time.Second)), "timestamps have a resolution of one second")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
 		Eventually(func(g Gomega) {
 			for name, pvc := range f.pvcs() {
@@ -195,7 +199,8 @@ var _ = Describe("A cluster", func() {
 		// Patch without a resource version, because the operator also writes the PVC.
 		base := client.MergeFrom(pvc.DeepCopy())
 		pvc.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{
-			Type: corev1.PersistentVolumeClaimControllerResizeError, Status: corev1.ConditionTrue, Message: codes.FailedPrecondition.String(),
+			Type: corev1.PersistentVolumeClaimControllerResizeError, Status: corev1.ConditionTrue,
+			Message: codes.FailedPrecondition.String(),
 		}}
 		Expect(kube.Status().Patch(ctx, &pvc, base)).To(Succeed())
 		Eventually(func() any { return f.pods()["x-0"].DeletionTimestamp }).WithTimeout(waitTimeout).ShouldNot(BeNil())
@@ -269,7 +274,9 @@ var _ = Describe("A cluster", func() {
 		Eventually(func(g Gomega) {
 			p := f.pods()["x-0"]
 			base := p.DeepCopy()
-			p.Status.Conditions = slices.DeleteFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady })
+			p.Status.Conditions = slices.DeleteFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
+				return c.Type == corev1.PodReady
+			})
 			g.Expect(client.IgnoreNotFound(kube.Status().Patch(ctx, &p, client.MergeFrom(base)))).To(Succeed())
 			g.Expect(f.pods()["x-0"].UID).NotTo(Equal(old.UID))
 		}).WithTimeout(waitTimeout).Should(Succeed())

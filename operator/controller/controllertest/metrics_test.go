@@ -38,7 +38,8 @@ var _ = Describe("Events and metrics", func() {
 
 		By("events")
 		for _, action := range []string{"ApplySet", "Promote", "Ready", "Remove", "DeleteVolume", "DeletePod", "MoveLeader"} {
-			Eventually(f.clusterEvents).WithArguments(ctx).WithTimeout(waitTimeout).Should(ContainElement(HavePrefix("Normal "+action+" ")), action)
+			Eventually(f.clusterEvents).WithArguments(ctx).WithTimeout(waitTimeout).
+				Should(ContainElement(HavePrefix("Normal "+action+" ")), action)
 		}
 		Eventually(f.clusterEvents).WithArguments(ctx).WithTimeout(waitTimeout).Should(ContainElement(
 			"Normal Remove DataGone: member 1 found its data directory empty although it had started before; replacing the member"))

@@ -43,13 +43,16 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		f.name = "x"
 		Expect(kube.Create(ctx, &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name, OwnerReferences: []metav1.OwnerReference{{
-				APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreCluster, Name: "other", UID: other, Controller: ptr.To(true),
+				APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreCluster, Name: "other",
+				UID: other, Controller: ptr.To(true),
 			}}},
 			Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone},
 		})).To(Succeed())
 		f.startOperator()
 		f.create(1)
-		Eventually(func() string { return f.condition(v1alpha1.ConditionAllMembersReady) }).WithTimeout(waitTimeout).Should(HavePrefix("True"))
+		Eventually(func() string {
+			return f.condition(v1alpha1.ConditionAllMembersReady)
+		}).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 		Eventually(func() string { return f.condition(v1alpha1.ConditionReady) }).WithTimeout(waitTimeout).Should(
 			HavePrefix("False NameTaken: Service x belongs to MetaStoreCluster other, so this cluster's clients are routed there"))
 	})

@@ -38,13 +38,18 @@ var _ = Describe("The peer port", func() {
 		Expect(metav1.IsControlledBy(p, f.cluster())).To(BeTrue(), "it is deleted with the cluster")
 		wanted := p.Spec
 		By("opening the port")
-		patchObject(ctx, p, func(p *networkingv1.NetworkPolicy) { p.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{}} }, client.FieldOwner("kubectl-edit"))
+		patchObject(ctx, p, func(p *networkingv1.NetworkPolicy) {
+			p.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{}}
+		}, client.FieldOwner("kubectl-edit"))
 		Eventually(func() networkingv1.NetworkPolicySpec { return f.networkPolicy().Spec }).WithTimeout(waitTimeout).Should(Equal(wanted))
 		By("removing its labels")
 		patchObject(ctx, f.networkPolicy(), func(p *networkingv1.NetworkPolicy) { p.Labels = nil }, client.FieldOwner("kubectl-edit"))
-		Eventually(func() map[string]string { return f.networkPolicy().Labels }).WithTimeout(waitTimeout).Should(Equal(resources.CommonLabels(f.name)))
+		Eventually(func() map[string]string {
+			return f.networkPolicy().Labels
+		}).WithTimeout(waitTimeout).Should(Equal(resources.CommonLabels(f.name)))
 		By("removing its owner")
-		patchObject(ctx, f.networkPolicy(), func(p *networkingv1.NetworkPolicy) { p.OwnerReferences = nil }, client.FieldOwner("kubectl-edit"))
+		patchObject(ctx, f.networkPolicy(), func(p *networkingv1.NetworkPolicy) { p.OwnerReferences = nil },
+			client.FieldOwner("kubectl-edit"))
 		Eventually(func() bool { return metav1.IsControlledBy(f.networkPolicy(), f.cluster()) }).WithTimeout(waitTimeout).Should(BeTrue())
 		By("deleting it")
 		Expect(kube.Delete(ctx, f.networkPolicy())).To(Succeed())
@@ -73,7 +78,9 @@ var _ = Describe("The peer port", func() {
 		By("restricting the clients")
 		clients := []networkingv1.NetworkPolicyPeer{{PodSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}}}
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy.ClientsFrom = clients })
-		Eventually(func() []networkingv1.NetworkPolicyPeer { return f.networkPolicy().Spec.Ingress[1].From }).WithTimeout(waitTimeout).Should(Equal(clients))
+		Eventually(func() []networkingv1.NetworkPolicyPeer {
+			return f.networkPolicy().Spec.Ingress[1].From
+		}).WithTimeout(waitTimeout).Should(Equal(clients))
 		By("disabling the NetworkPolicy")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy = nil })
 		Eventually(policies).WithTimeout(waitTimeout).Should(BeEmpty())

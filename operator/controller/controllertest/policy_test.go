@@ -137,7 +137,8 @@ var _ = Describe("A cluster's policy", func() {
 			}
 			return ""
 		}
-		Eventually(reports.ResultChan()).WithTimeout(waitTimeout).WithPolling(time.Millisecond).Should(Receive(WithTransform(step, Equal("MinReadySeconds"))))
+		Eventually(reports.ResultChan()).WithTimeout(waitTimeout).WithPolling(time.Millisecond).
+			Should(Receive(WithTransform(step, Equal("MinReadySeconds"))))
 		f.awaitReady()
 		var readyAt []time.Time
 		for _, p := range f.pods() {

@@ -12,20 +12,22 @@ import (
 )
 
 var _ = Describe("A ResourceQuota", func() {
-	DescribeTable("is reported by a cluster whose next member it blocks", func(ctx SpecContext, name corev1.ResourceName, hardLimit, refused string) {
-		f := newFixture(ctx)
-		quota := f.createQuota(name, hardLimit, "0")
-		f.startOperator()
-		f.create(3)
-		f.awaitStalled(v1alpha1.ReasonPodCreateRejected, "pod x-1 could not be created: "+refused)
-		ready := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady)
-		Expect(ready.Reason).To(Equal(v1alpha1.ReasonPodCreateRejected), "what kubectl get shows")
-		Expect(ready.Message).To(HaveSuffix("; raise that ResourceQuota, or delete workloads that consume it"))
-		Expect(kube.Delete(ctx, quota)).To(Succeed())
-		f.awaitReady()
-	},
+	DescribeTable("is reported by a cluster whose next member it blocks",
+		func(ctx SpecContext, name corev1.ResourceName, hardLimit, refused string) {
+			f := newFixture(ctx)
+			quota := f.createQuota(name, hardLimit, "0")
+			f.startOperator()
+			f.create(3)
+			f.awaitStalled(v1alpha1.ReasonPodCreateRejected, "pod x-1 could not be created: "+refused)
+			ready := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady)
+			Expect(ready.Reason).To(Equal(v1alpha1.ReasonPodCreateRejected), "what kubectl get shows")
+			Expect(ready.Message).To(HaveSuffix("; raise that ResourceQuota, or delete workloads that consume it"))
+			Expect(kube.Delete(ctx, quota)).To(Succeed())
+			f.awaitReady()
+		},
 		Entry("a pod quota", corev1.ResourcePods, "1", `pods "x-1" is forbidden: exceeded quota: limit`),
-		Entry("a storage quota", corev1.ResourceRequestsStorage, "1Gi", `persistentvolumeclaims "data-x-1" is forbidden: exceeded quota: limit`),
+		Entry("a storage quota", corev1.ResourceRequestsStorage, "1Gi",
+			`persistentvolumeclaims "data-x-1" is forbidden: exceeded quota: limit`),
 	)
 })
 

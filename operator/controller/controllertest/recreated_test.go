@@ -18,7 +18,10 @@ import (
 
 // asRestored returns the metadata with which tools such as Velero recreate an object.
 func asRestored(o client.Object) metav1.ObjectMeta {
-	return metav1.ObjectMeta{Namespace: o.GetNamespace(), Name: o.GetName(), Labels: o.GetLabels(), Annotations: o.GetAnnotations(), Finalizers: o.GetFinalizers()}
+	return metav1.ObjectMeta{
+		Namespace: o.GetNamespace(), Name: o.GetName(), Labels: o.GetLabels(), Annotations: o.GetAnnotations(),
+		Finalizers: o.GetFinalizers(),
+	}
 }
 
 func awaitDeleted(ctx context.Context, o client.Object) {
@@ -50,7 +53,8 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 			base := pvc.DeepCopy()
 			delete(pvc.Annotations, annotationToken)
 			Expect(kube.Patch(ctx, &pvc, client.MergeFrom(base))).To(Succeed())
-			Eventually(time.Now).WithTimeout(waitTimeout).Should(BeTemporally(">=", pvc.CreationTimestamp.Add(time.Second)), "timestamps have a resolution of one second")
+			Eventually(time.Now).WithTimeout(waitTimeout).
+				Should(BeTemporally(">=", pvc.CreationTimestamp.Add(time.Second)), "timestamps have a resolution of one second")
 		}
 		f.fake.SetErrorHook(nil)
 		f.create(1)
@@ -103,7 +107,8 @@ var _ = Describe("The CA Secret", func() {
 		f.create(1, withMutualTLS, withVolumeDeletion)
 		f.awaitReady()
 		Expect(f.secret("x-tls").Data["client-ca.crt"]).To(Equal(mounted.Data["client-ca.crt"]))
-		Expect(metav1.IsControlledBy(f.secret("x-ca"), f.cluster())).To(BeTrue(), "the CA would be lost with the last PVC of a running cluster")
+		Expect(metav1.IsControlledBy(f.secret("x-ca"), f.cluster())).
+			To(BeTrue(), "the CA would be lost with the last PVC of a running cluster")
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		awaitDeleted(ctx, ca)
 	})

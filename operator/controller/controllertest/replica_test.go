@@ -28,8 +28,10 @@ type replicaSource struct {
 func startReplicaSource(ctx context.Context) *replicaSource {
 	GinkgoHelper()
 	s, peer := &replicaSource{url: "http://" + freeport.On("127.0.0.1")}, "http://"+freeport.On("127.0.0.1")
-	s.process = exec.Command(serverBinary, "--name=source", "--data-dir="+filepath.Join(GinkgoT().TempDir(), "data"), "--storage-engine=memory", "--bcrypt-cost=4",
-		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=source="+peer, "--listen-client-urls="+s.url, "--advertise-client-urls="+s.url)
+	s.process = exec.Command(serverBinary, "--name=source", "--data-dir="+filepath.Join(GinkgoT().TempDir(), "data"),
+		"--storage-engine=memory", "--bcrypt-cost=4",
+		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=source="+peer,
+		"--listen-client-urls="+s.url, "--advertise-client-urls="+s.url)
 	s.process.Stdout, s.process.Stderr = GinkgoWriter, GinkgoWriter
 	Expect(s.process.Start()).To(Succeed())
 	DeferCleanup(s.kill)
@@ -91,7 +93,9 @@ var _ = Describe("A MetaStoreKeyspace with spec.replicaOf", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.AllowReplicas = allowReplicas })
 		Expect(source.root.Put(ctx, "large", strings.Repeat("x", 1200<<10))).Error().NotTo(HaveOccurred())
 		f.createKeyspace("blue", func(k *v1alpha1.MetaStoreKeyspace) {
-			k.Spec.ReplicaOf = &v1alpha1.ReplicaSpec{Endpoints: []string{source.url}, CredentialsSecretRef: &v1alpha1.SecretRef{Name: "source"}}
+			k.Spec.ReplicaOf = &v1alpha1.ReplicaSpec{
+				Endpoints: []string{source.url}, CredentialsSecretRef: &v1alpha1.SecretRef{Name: "source"},
+			}
 		})
 	}
 
@@ -111,7 +115,8 @@ var _ = Describe("A MetaStoreKeyspace with spec.replicaOf", func() {
 		edit(func(s *v1alpha1.MetaStoreKeyspaceSpec) { s.Quota = nil })
 		await(v1alpha1.ConditionReplicating, "True Following")
 		f.awaitKeyspace("blue")
-		Expect(f.keyspace("blue").Status.Replica).To(And(HaveField("Phase", v1alpha1.ReplicaFollowing), HaveField("LagSeconds", Not(BeNil()))))
+		Expect(f.keyspace("blue").Status.Replica).
+			To(And(HaveField("Phase", v1alpha1.ReplicaFollowing), HaveField("LagSeconds", Not(BeNil()))))
 		replica := connectAsRoot()
 		Expect(replica.Put(ctx, "forwarded", "")).Error().NotTo(HaveOccurred())
 		Expect(source.root.Get(ctx, "forwarded")).To(HaveField("Count", int64(1)))
@@ -139,7 +144,9 @@ var _ = Describe("A MetaStoreKeyspace with spec.replicaOf", func() {
 		replica := connectAsRoot()
 		source.kill()
 		await(v1alpha1.ConditionReady, "False ReplicationFailing")
-		Eventually(func() *int64 { return f.keyspace("blue").Status.Replica.LagSeconds }).WithTimeout(waitTimeout).Should(HaveValue(BeNumerically(">=", 5)))
+		Eventually(func() *int64 {
+			return f.keyspace("blue").Status.Replica.LagSeconds
+		}).WithTimeout(waitTimeout).Should(HaveValue(BeNumerically(">=", 5)))
 
 		promote(v1alpha1.PromotionGraceful)
 		await(v1alpha1.ConditionStalled, "True", "force the promotion")

@@ -34,26 +34,28 @@ func (f *fixture) reconcileUntilRestored() []string {
 		}
 		return f.notConvergedReason(f.cluster())
 	}).WithTimeout(waitTimeout).WithPolling(reconcilePollInterval).Should(BeEmpty(), func() string {
-		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\ncrashed after %v", f.getRestore().Status, f.cluster().Status, f.fake.ChangeLog(), crashedAfter)
+		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\ncrashed after %v", f.getRestore().Status,
+			f.cluster().Status, f.fake.ChangeLog(), crashedAfter)
 	})
 	return crashedAfter
 }
 
 // The operator crashes after every mutating call. The result must be the same as without crashes.
-var _ = DescribeTable("An operator that crashes after each write of a restore", func(ctx SpecContext, begin func(*fixture), outcome, reason string, changes []string, calls ...string) {
-	f := newFixture(ctx)
-	f.useArtifact(fakeArtifact{})
-	begin(f)
-	crashedAfter := f.reconcileUntilRestored()
-	Expect(f.fake.ChangeLog()).To(Equal(changes))
-	ended := meta.FindStatusCondition(f.getRestore().Status.Conditions, outcome)
-	Expect(ended).NotTo(BeNil(), "%+v", f.getRestore().Status)
-	Expect(ended.Reason).To(MatchRegexp(reason))
-	for _, call := range calls {
-		Expect(crashedAfter).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
-	}
-	Expect(f.reconcileRestoreAndCrash()).To(BeEmpty(), "a finished restore writes nothing")
-},
+var _ = DescribeTable("An operator that crashes after each write of a restore",
+	func(ctx SpecContext, begin func(*fixture), outcome, reason string, changes []string, calls ...string) {
+		f := newFixture(ctx)
+		f.useArtifact(fakeArtifact{})
+		begin(f)
+		crashedAfter := f.reconcileUntilRestored()
+		Expect(f.fake.ChangeLog()).To(Equal(changes))
+		ended := meta.FindStatusCondition(f.getRestore().Status.Conditions, outcome)
+		Expect(ended).NotTo(BeNil(), "%+v", f.getRestore().Status)
+		Expect(ended.Reason).To(MatchRegexp(reason))
+		for _, call := range calls {
+			Expect(crashedAfter).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
+		}
+		Expect(f.reconcileRestoreAndCrash()).To(BeEmpty(), "a finished restore writes nothing")
+	},
 	Entry("into a new cluster", func(f *fixture) {
 		f.create(1, bootstrapFrom("r"))
 		f.createRestore(v1alpha1.RestoreNewCluster)
@@ -82,7 +84,8 @@ var _ = DescribeTable("An operator that crashes after each write of a restore", 
 		f.createRestore(v1alpha1.RestoreInPlace)
 	}, "Complete", "Restored",
 		append(append([]string{}, twoLearnersJoin...), append([]string{"restore x-0", "finish"}, twoLearnersJoin...)...),
-		"patch r", "create r-verify", "patch data-x-0", "patch x", "create r-fill", "patch x-members", "create r-finish", "delete data-x-1", "delete data-x-2", "status r"),
+		"patch r", "create r-verify", "patch data-x-0", "patch x", "create r-fill", "patch x-members",
+		"create r-finish", "delete data-x-1", "delete data-x-2", "status r"),
 	Entry("in place, which is rolled back", func(f *fixture) {
 		f.bootstrap(3)
 		f.serveTimeout = time.Second

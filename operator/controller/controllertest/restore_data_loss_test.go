@@ -25,7 +25,9 @@ var _ = Describe("An in-place restore after the first volume was lost", func() {
 			pvc, pod := old["data-"+name], f.pods()[name]
 			Expect(kube.Delete(ctx, &pvc)).To(Succeed())
 			Expect(kube.Delete(ctx, &pod)).To(Succeed())
-			Eventually(func() types.UID { return f.pvcs()["data-"+name].UID }).WithTimeout(waitTimeout).ShouldNot(BeElementOf(pvc.UID, types.UID("")))
+			Eventually(func() types.UID {
+				return f.pvcs()["data-"+name].UID
+			}).WithTimeout(waitTimeout).ShouldNot(BeElementOf(pvc.UID, types.UID("")))
 		}
 		f.startOperator()
 		f.createRestore(v1alpha1.RestoreInPlace)
@@ -53,7 +55,8 @@ var _ = Describe("A restore into a new cluster whose member may have served unob
 		Expect(kube.Delete(ctx, f.getRestore(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
 		var undo batchv1.Job // the garbage collector may delete the first rollback Job
 		Eventually(func() string { undo = f.jobs()["r-undo"]; return undo.Name }).WithTimeout(waitTimeout).ShouldNot(BeEmpty())
-		Expect(undo.Spec.Template.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), "the image of the first release would delete the writes")
+		Expect(undo.Spec.Template.Spec.Containers[0].Image).
+			To(Equal("registry.test/metastore:1"), "the image of the first release would delete the writes")
 		f.useArtifact(fakeArtifact{undoMessage: "they stay in a folder"})
 		f.awaitNoRestore()
 		Expect(f.pvcs()["data-x-0"].UID).To(Equal(pvc))

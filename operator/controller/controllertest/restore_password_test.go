@@ -23,7 +23,9 @@ var _ = Describe("A restore of a backup with an older root password", func() {
 		f.create(1, withAuth)
 		f.awaitAuth("present")
 		f.createRestore(v1alpha1.RestoreInPlace)
-		Eventually(func() string { return f.condition(v1alpha1.ConditionAuthReady) }).WithTimeout(waitTimeout).Should(HavePrefix("False CredentialsRefused"))
+		Eventually(func() string {
+			return f.condition(v1alpha1.ConditionAuthReady)
+		}).WithTimeout(waitTimeout).Should(HavePrefix("False CredentialsRefused"))
 		f.writePassword("past")
 		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Reason).To(Equal("Restored"))
 		f.awaitAuth("past")
@@ -43,7 +45,10 @@ var _ = Describe("A restore of a backup with an older root password", func() {
 			stalled := meta.FindStatusCondition(f.getRestore().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Reason).To(Equal("PasswordUnknown"))
-			g.Expect(stalled.Message).To(ContainSubstring("put the root password from the time of the backup into the Secret of spec.auth.rootCredentialsSecretRef"))
+			g.Expect(stalled.Message).
+				To(
+					ContainSubstring(
+						"put the root password from the time of the backup into the Secret of spec.auth.rootCredentialsSecretRef"))
 		}).WithTimeout(waitTimeout).Should(Succeed())
 		By("not rolling back while the restored member has no pod")
 		pod := f.pods()["x-0"]

@@ -112,7 +112,9 @@ var _ = Describe("A completed restore into a new cluster", func() {
 		f.awaitClusterGone()
 		f.createRestore(v1alpha1.RestoreNewCluster)
 		f.create(1, bootstrapFrom("r"), withVolumeDeletion)
-		Eventually(func() any { return f.getRestore().Status.Conditions }).WithTimeout(waitTimeout).Should(ContainElement(HaveField("Reason", "EarlierCluster")))
+		Eventually(func() any {
+			return f.getRestore().Status.Conditions
+		}).WithTimeout(waitTimeout).Should(ContainElement(HaveField("Reason", "EarlierCluster")))
 		f.kubelet.hold(&pod, false)
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()

@@ -28,9 +28,14 @@ func (f *fixture) restoreReconciler(c client.Client, live client.Reader) *contro
 	return &controller.RestoreReconciler{
 		ResolveMemberConnection: f.connector(c, live), NewRestoreRecordsClient: f.restoreRecords,
 		Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1", RequeueIntervals: pace,
-		QueryHighestKeyspaceRevision: func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error) { return membersKeyspaceRevision, nil },
-		Now:                          func() time.Time { return time.Now().Add(time.Duration(f.clockOffset.Load())) },
-		Timeouts:                     restore.Timeouts{MissingObjectTimeout: time.Second, MemberStopTimeout: waitTimeout, JobPodStartTimeout: waitTimeout, MemberStartTimeout: f.serveTimeout, JobTimeout: waitTimeout},
+		QueryHighestKeyspaceRevision: func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error) {
+			return membersKeyspaceRevision, nil
+		},
+		Now: func() time.Time { return time.Now().Add(time.Duration(f.clockOffset.Load())) },
+		Timeouts: restore.Timeouts{
+			MissingObjectTimeout: time.Second, MemberStopTimeout: waitTimeout, JobPodStartTimeout: waitTimeout,
+			MemberStartTimeout: f.serveTimeout, JobTimeout: waitTimeout,
+		},
 	}
 }
 
@@ -40,7 +45,9 @@ func (f *fixture) createBackupPVC(name string) v1alpha1.BackupDestination {
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
-			Resources:   corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
+			Resources: corev1.VolumeResourceRequirements{
+				Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")},
+			},
 		},
 	}
 	Expect(kube.Create(f.ctx, pvc)).To(Succeed())
@@ -90,7 +97,8 @@ func (f *fixture) awaitRestore(outcome string) *metav1.Condition {
 		err := f.kubelet.client.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: "r"}, r)
 		return err == nil && ended(r) && ended(f.getRestore())
 	}).WithTimeout(waitTimeout).Should(BeTrue(), func() string {
-		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\nevents %v", f.getRestore().Status, f.cluster().Status, f.fake.ChangeLog(), f.events.all())
+		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\nevents %v", f.getRestore().Status,
+			f.cluster().Status, f.fake.ChangeLog(), f.events.all())
 	})
 	return meta.FindStatusCondition(f.getRestore().Status.Conditions, outcome)
 }
@@ -197,26 +205,27 @@ var _ = Describe("A restore", func() {
 		Expect(f.lastJobArgs("restore")).To(ContainElement("--bump-revision=1000000000"))
 	})
 
-	DescribeTable("is rejected before anything is changed", func(ctx SpecContext, reason string, prepare func(), change func(*v1alpha1.MetaStoreRestoreSpec)) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(1)
-		f.awaitReady()
-		before, pods := len(f.fake.ChangeLog()), f.pods()
-		prepare()
-		f.createRestore(v1alpha1.RestoreInPlace, change)
-		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal(reason))
-		Expect(meta.FindStatusCondition(f.getRestore().Status.Conditions, v1alpha1.ConditionStalled).Reason).To(Equal(reason))
-		Expect(f.events.all()).To(ContainElement(HavePrefix("Warning Stalled " + reason)))
-		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
-		for name, pod := range f.pods() {
-			Expect(pod.UID).To(Equal(pods[name].UID))
-		}
-		for _, pvc := range f.pvcs() {
-			Expect(pvc.Annotations).NotTo(HaveKey(plan.AnnotationRestore))
-		}
-		Expect(f.notConvergedReason(f.cluster())).To(BeEmpty())
-	},
+	DescribeTable("is rejected before anything is changed",
+		func(ctx SpecContext, reason string, prepare func(), change func(*v1alpha1.MetaStoreRestoreSpec)) {
+			f.ctx = ctx
+			f.startOperator()
+			f.create(1)
+			f.awaitReady()
+			before, pods := len(f.fake.ChangeLog()), f.pods()
+			prepare()
+			f.createRestore(v1alpha1.RestoreInPlace, change)
+			Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal(reason))
+			Expect(meta.FindStatusCondition(f.getRestore().Status.Conditions, v1alpha1.ConditionStalled).Reason).To(Equal(reason))
+			Expect(f.events.all()).To(ContainElement(HavePrefix("Warning Stalled " + reason)))
+			Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
+			for name, pod := range f.pods() {
+				Expect(pod.UID).To(Equal(pods[name].UID))
+			}
+			for _, pvc := range f.pvcs() {
+				Expect(pvc.Annotations).NotTo(HaveKey(plan.AnnotationRestore))
+			}
+			Expect(f.notConvergedReason(f.cluster())).To(BeEmpty())
+		},
 		Entry("when the artifact is corrupt", "Corrupt",
 			func() { f.useArtifact(fakeArtifact{failureReasons: map[string]string{"verify": "Corrupt"}}) },
 			func(*v1alpha1.MetaStoreRestoreSpec) {}),
@@ -237,14 +246,17 @@ var _ = Describe("A restore", func() {
 		f.createRestore(v1alpha1.RestoreInPlace, func(s *v1alpha1.MetaStoreRestoreSpec) {
 			s.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
 		})
-		Eventually(func() string { return conditionOf(f.getRestore().Status.Conditions, v1alpha1.ConditionReady) }).WithTimeout(waitTimeout).Should(HavePrefix("False Paused: "))
+		Eventually(func() string {
+			return conditionOf(f.getRestore().Status.Conditions, v1alpha1.ConditionReady)
+		}).WithTimeout(waitTimeout).Should(HavePrefix("False Paused: "))
 		Expect(f.jobs()).To(BeEmpty())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = false })
 		Expect(f.awaitRestoreStalled("SecretMissing")).To(Equal("Secret age does not exist or has no key identity"))
 		Expect(f.jobs()).To(BeEmpty())
 		Expect(kube.Create(ctx, &corev1.Secret{
-			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}, StringData: map[string]string{"identity": "AGE-SECRET-KEY-1"},
+			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"},
+			StringData: map[string]string{"identity": "AGE-SECRET-KEY-1"},
 		})).To(Succeed())
 		f.awaitRestore(v1alpha1.ConditionComplete)
 	})
@@ -261,8 +273,9 @@ var _ = Describe("A restore", func() {
 		f.bindPVCToNode("backups", "another")
 		f.bindPVCToNode("copy", nodeName)
 		f.createRestore(v1alpha1.RestoreInPlace)
-		Expect(f.awaitRestoreStalled("VolumesApart")).To(Equal("No node can mount both the source PVC backups and the first member's PVC data-x-0; " +
-			"copy the backup to a volume that the first member's node can mount, or to a bucket"))
+		Expect(f.awaitRestoreStalled("VolumesApart")).
+			To(Equal("No node can mount both the source PVC backups and the first member's PVC data-x-0; " +
+				"copy the backup to a volume that the first member's node can mount, or to a bucket"))
 		Expect(f.jobs()).To(BeEmpty())
 		Expect(f.pods()["x-0"].UID).To(Equal(pods["x-0"].UID))
 		Expect(kube.Delete(ctx, f.getRestore())).To(Succeed())
@@ -281,7 +294,8 @@ var _ = Describe("A restore", func() {
 		f.create(1)
 		f.awaitReady()
 		Expect(kube.Create(ctx, &corev1.Secret{
-			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}, StringData: map[string]string{"identity": "AGE-SECRET-KEY-1"},
+			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"},
+			StringData: map[string]string{"identity": "AGE-SECRET-KEY-1"},
 		})).To(Succeed())
 		f.createRestore(v1alpha1.RestoreInPlace, func(s *v1alpha1.MetaStoreRestoreSpec) {
 			s.Source = &v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: "nightly"}}
@@ -303,12 +317,16 @@ var _ = Describe("A restore", func() {
 		Expect(kube.Patch(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}},
 			client.RawPatch("application/merge-patch+json", []byte(`{"stringData":{"recipients":"age1"}}`)))).To(Succeed())
 		name, before := fmt.Sprintf("r-before-%.8s", f.getRestore().UID), &v1alpha1.MetaStoreBackup{}
-		Eventually(func() error { return kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, before) }).WithTimeout(waitTimeout).Should(Succeed())
+		Eventually(func() error {
+			return kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, before)
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(before.Spec.Encryption).To(Equal(b.Spec.Encryption))
 		f.createBackupPVC("before")
 		f.finishBackup(name, v1alpha1.ConditionComplete)
 		f.awaitRestore(v1alpha1.ConditionComplete)
-		Expect(f.lastJobArgs("restore")).To(ContainElements(fmt.Sprintf("a/%s/x/nightly/%.8s", f.namespace, b.UID), "--from=/backup", "--age-identity-file=/etc/metastore/age/identity"))
+		Expect(f.lastJobArgs("restore")).
+			To(ContainElements(fmt.Sprintf("a/%s/x/nightly/%.8s", f.namespace, b.UID), "--from=/backup",
+				"--age-identity-file=/etc/metastore/age/identity"))
 	})
 
 	DescribeTable("takes a pre-restore backup if requested", func(ctx SpecContext, backup string, pvc bool) {
@@ -325,7 +343,9 @@ var _ = Describe("A restore", func() {
 		})
 		name := fmt.Sprintf("r-before-%.8s", f.getRestore().UID)
 		b := &v1alpha1.MetaStoreBackup{}
-		Eventually(func() error { return kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, b) }).WithTimeout(waitTimeout).Should(Succeed())
+		Eventually(func() error {
+			return kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, b)
+		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(b.Spec.ClusterRef.Name).To(Equal(f.name))
 		Expect(b.Spec.Destination.PVC.ClaimName).To(Equal("before"))
 		Expect(b.OwnerReferences).To(BeEmpty(), "it outlives the restore")
@@ -392,7 +412,8 @@ func (f *fixture) finishBackup(name, outcome string) {
 	b := &v1alpha1.MetaStoreBackup{}
 	Expect(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, b)).To(Succeed())
 	base := b.DeepCopy()
-	meta.SetStatusCondition(&b.Status.Conditions, metav1.Condition{Type: outcome, Status: metav1.ConditionTrue, Reason: "Ended", Message: "it has ended"})
+	meta.SetStatusCondition(&b.Status.Conditions,
+		metav1.Condition{Type: outcome, Status: metav1.ConditionTrue, Reason: "Ended", Message: "it has ended"})
 	Expect(kube.Status().Patch(f.ctx, b, client.MergeFrom(base))).To(Succeed())
 }
 

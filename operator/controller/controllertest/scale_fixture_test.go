@@ -57,7 +57,9 @@ func newFleet(ctx context.Context, clusters, keyspaces, members int, operator st
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	Expect(err).NotTo(HaveOccurred())
 	fl := &fleet{clusters: clusters, keyspacesPerCluster: keyspaces / clusters, proxyAddress: l.Addr().String()}
-	fl.members = &membertest.Proxy{LookupCluster: func(host string) (*membertest.FakeCluster, *tls.Certificate, error) { return fl.find(ctx, host) }}
+	fl.members = &membertest.Proxy{
+		LookupCluster: func(host string) (*membertest.FakeCluster, *tls.Certificate, error) { return fl.find(ctx, host) },
+	}
 	var serving sync.WaitGroup
 	serving.Go(func() { fl.members.Serve(l) })
 	DeferCleanup(serving.Wait)

@@ -68,14 +68,16 @@ func (s *seeder) copyTenant(original string, names []string) {
 		// Rename the endpoint here, because the text replacement on the object's JSON does not reach base64
 		// data.
 		secret.Data[resources.KeyspaceSecretEndpointKey] = []byte(rename.Replace(endpoint))
-		Expect(s.etcd.Txn(s.ctx).Then(putObjectOp(k, rename), putObjectOp(secret, rename), putObjectOp(schedule, rename)).Commit()).Error().NotTo(HaveOccurred())
+		Expect(s.etcd.Txn(s.ctx).Then(putObjectOp(k, rename), putObjectOp(secret, rename), putObjectOp(schedule, rename)).Commit()).
+			Error().NotTo(HaveOccurred())
 		s.addBackups(name)
 	}
 }
 
 // awaitWatchCache waits until the API server has loaded the backups that were stored so far.
 func (s *seeder) awaitWatchCache() {
-	now, err := s.etcd.Get(s.ctx, "/registry/metastore.io/metastorebackups/"+s.namespace+"/", append(clientv3.WithLastRev(), clientv3.WithKeysOnly())...)
+	now, err := s.etcd.Get(s.ctx, "/registry/metastore.io/metastorebackups/"+s.namespace+"/",
+		append(clientv3.WithLastRev(), clientv3.WithKeysOnly())...)
 	Expect(err).NotTo(HaveOccurred())
 	newest := client.ObjectKey{Namespace: s.namespace, Name: path.Base(string(now.Kvs[0].Key))}
 	Eventually(s.ctx, func() error {
@@ -108,13 +110,15 @@ func (f *fixture) completeBackup() *v1alpha1.MetaStoreBackup {
 		ObservedGeneration: 1, StartedAt: &now, CompletedAt: &now, Artifact: "a", Location: "l", Image: resources.DefaultServerImage,
 		Manifest: &v1alpha1.BackupManifest{
 			Format: 1, CreatedAt: now, ClusterID: "cdf818194e3a8c32", MemberID: "8e9e05c52164694d", Version: "0.2.0",
-			Revision: 90000, CompactRevision: 80000, RaftIndex: 95000, RaftTerm: 2, Keys: 1000, Hash: 123456789, SnapshotBytes: 4 << 20, StoredBytes: 1 << 20,
+			Revision: 90000, CompactRevision: 80000, RaftIndex: 95000, RaftTerm: 2, Keys: 1000, Hash: 123456789,
+			SnapshotBytes: 4 << 20, StoredBytes: 1 << 20,
 			SnapshotSHA256: sum, StoredSHA256: sum, Compression: "zstd", Encryption: "age", Verified: "Checksum",
 		},
 	}
 	for _, t := range []string{v1alpha1.ConditionReady, v1alpha1.ConditionComplete} {
 		meta.SetStatusCondition(&b.Status.Conditions, metav1.Condition{
-			Type: t, Status: metav1.ConditionTrue, ObservedGeneration: 1, Reason: "Complete", Message: "1000 keys at revision 90000, 1048576 bytes",
+			Type: t, Status: metav1.ConditionTrue, ObservedGeneration: 1, Reason: "Complete",
+			Message: "1000 keys at revision 90000, 1048576 bytes",
 		})
 	}
 	Expect(kube.Status().Update(f.ctx, b, client.FieldOwner(resources.FieldManager))).To(Succeed())

@@ -24,11 +24,14 @@ import (
 )
 
 var (
-	scaleOperators = flag.String("scale.operators", "", "operator binaries to measure in turn, separated by commas; each may follow variables, as in GOMEMLIMIT=200MiB /path")
+	scaleOperators = flag.String("scale.operators", "",
+		"operator binaries to measure in turn, separated by commas; each may follow variables, as in GOMEMLIMIT=200MiB /path")
 	scaleClusters  = flag.Int("scale.clusters", 200, "clusters in the measurement")
-	scaleKeyspaces = flag.Int("scale.keyspaces", 2000, "keyspaces in the measurement, each with a schedule and 7 backups; at least one per cluster")
-	scaleMembers   = flag.Int("scale.members", 3, "members of each cluster in the measurement")
-	scaleWindow    = flag.Duration("scale.window", 5*time.Minute, "length of the steady phase; every keyspace is reconciled once in 5 minutes")
+	scaleKeyspaces = flag.Int("scale.keyspaces", 2000,
+		"keyspaces in the measurement, each with a schedule and 7 backups; at least one per cluster")
+	scaleMembers = flag.Int("scale.members", 3, "members of each cluster in the measurement")
+	scaleWindow  = flag.Duration("scale.window", 5*time.Minute,
+		"length of the steady phase; every keyspace is reconciled once in 5 minutes")
 )
 
 // `make operator-scale` runs this spec. The operator binary, the API server and the StatefulSet controller
@@ -94,7 +97,8 @@ func startProcess(fleet *fleet, command string, args ...string) *operatorProcess
 	config := filepath.Join(GinkgoT().TempDir(), "kubeconfig")
 	Expect(os.WriteFile(config, kubeconfig(operatorConfig, operatorConfig.BearerToken), 0o600)).To(Succeed())
 	p := &operatorProcess{metrics: freeport.On("127.0.0.1"), exited: make(chan struct{})}
-	args = append(args, "--metrics-bind-address="+p.metrics, "--health-probe-bind-address=0", "--cluster-domain=kube.test", "--log-level=warn",
+	args = append(args, "--metrics-bind-address="+p.metrics, "--health-probe-bind-address=0",
+		"--cluster-domain=kube.test", "--log-level=warn",
 		"--member-timeout=30s") // on a busy machine, slow members must not look like failed ones
 	p.cmd = exec.Command("env", append(strings.Fields(command), args...)...)
 	p.cmd.Env = []string{"KUBECONFIG=" + config, "HTTPS_PROXY=http://" + fleet.proxyAddress}
@@ -129,7 +133,8 @@ func (p *operatorProcess) scrape(ctx context.Context, g Gomega) samples {
 func (p *operatorProcess) report(phase string, from, to samples, took time.Duration) {
 	const mib, requests = 1 << 20, "rest_client_requests_total"
 	gained := func(name, label string) float64 { return to.sum(name, label) - from.sum(name, label) }
-	fmt.Printf("%-6s %4.0f s: live heap %.0f MiB, RSS %.0f MiB, peak RSS %.0f MiB, %.1f s of CPU, %.0f MiB allocated\n", phase, took.Seconds(),
+	fmt.Printf("%-6s %4.0f s: live heap %.0f MiB, RSS %.0f MiB, peak RSS %.0f MiB, %.1f s of CPU, %.0f MiB allocated\n",
+		phase, took.Seconds(),
 		to.sum("go_gc_heap_live_bytes", "")/mib, to.sum("process_resident_memory_bytes", "")/mib, p.peakBytes()/mib,
 		gained("process_cpu_seconds_total", ""), gained("go_memstats_alloc_bytes_total", "")/mib)
 	fmt.Printf("%15s%.0f API requests (%.1f/s), %.0f of them GET; reconciles: %.0f of clusters, %.0f of keyspaces, %.0f failed\n", "",

@@ -220,7 +220,8 @@ var _ = Describe("A backup schedule", func() {
 		f.now = f.now.Add(time.Hour)
 		Eventually(f.reconcileSchedule).WithTimeout(waitTimeout).Should(BeFalse())
 		Expect(f.backupHours()).To(Equal([]string{"01"}))
-		Eventually(f.listBackups).WithTimeout(waitTimeout).Should(ConsistOf(HaveField("Status.StartedAt", Not(BeNil()))), "a backup that has not started leaves nothing to delete")
+		Eventually(f.listBackups).WithTimeout(waitTimeout).
+			Should(ConsistOf(HaveField("Status.StartedAt", Not(BeNil()))), "a backup that has not started leaves nothing to delete")
 		f.editSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.ConcurrencyPolicy = v1alpha1.BackupReplace })
 		Eventually(func() []string { f.reconcileSchedule(); return f.backupHours() }).WithTimeout(waitTimeout).Should(Equal([]string{"02"}))
 		f.store.setHooks(nil, func(string) bool { return false })
@@ -243,7 +244,8 @@ var _ = Describe("A backup schedule", func() {
 			s.Spec.Schedule, s.Spec.TimeZone = "@hourly", "Europe/Atlantis"
 		})
 		f.reconcileSchedule()
-		Expect(meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionStalled).Message).To(HavePrefix("spec.timeZone is Europe/Atlantis"))
+		Expect(meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionStalled).Message).
+			To(HavePrefix("spec.timeZone is Europe/Atlantis"))
 		f.editSchedule(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.TimeZone = "" })
 		f.now = f.now.Add(time.Hour)
 		f.settle()
@@ -277,12 +279,15 @@ var _ = Describe("A backup whose operator crashes after each write", func() {
 		f.createAvailableCluster()
 		f.addCompleteBackup()
 		b := f.createBackup("a", withArtifactDeletion)
-		crashedAfter := f.reconcileBackupUntil("a", func() bool { return outcomeOf(f.getBackup("a")) == backup.OutcomeComplete && len(f.jobNames()) == 0 })
+		crashedAfter := f.reconcileBackupUntil("a", func() bool {
+			return outcomeOf(f.getBackup("a")) == backup.OutcomeComplete && len(f.jobNames()) == 0
+		})
 		Expect(f.getBackup("a").Status.Manifest).NotTo(BeNil())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		crashedAfter = append(crashedAfter, f.reconcileBackupUntil("a", func() bool { return len(f.listBackups()) == 1 })...)
 		Expect(f.store.recordedCalls()).To(Equal([]string{"take a", "delete a"}))
-		Expect(crashedAfter).To(ContainElements("patch a", "create backups", "create a-take", "status a", "delete a-take", "create a-delete"))
+		Expect(crashedAfter).
+			To(ContainElements("patch a", "create backups", "create a-take", "status a", "delete a-take", "create a-delete"))
 	})
 })
 

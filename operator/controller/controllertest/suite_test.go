@@ -132,7 +132,8 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	// Users have bearer tokens, because the API server verifies a client certificate on every request.
 	adminToken, shippedToken := rand.Text(), rand.Text()
 	tokens := filepath.Join(GinkgoT().TempDir(), "tokens.csv")
-	Expect(os.WriteFile(tokens, fmt.Appendf(nil, "%s,admin,admin,system:masters\n%s,operator,operator\n", adminToken, shippedToken), 0o600)).To(Succeed())
+	Expect(os.WriteFile(tokens,
+		fmt.Appendf(nil, "%s,admin,admin,system:masters\n%s,operator,operator\n", adminToken, shippedToken), 0o600)).To(Succeed())
 	env.ControlPlane.GetAPIServer().Configure().
 		Set("token-auth-file", tokens).
 		Append("disable-admission-plugins", "ServiceAccount").
@@ -164,7 +165,8 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 // information shortens the link time.
 func buildServer() string {
 	file := filepath.Join(GinkgoT().TempDir(), "metastore")
-	cmd := exec.Command("go", "build", "-tags", "netgo,osusergo", "-ldflags=-s -w", "-o", file, "metastore.io/metastore/server/cmd/metastore")
+	cmd := exec.Command("go", "build", "-tags", "netgo,osusergo", "-ldflags=-s -w", "-o", file,
+		"metastore.io/metastore/server/cmd/metastore")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=") // clears the limit that runProcesses sets
 	out, err := cmd.CombinedOutput()
 	Expect(err).NotTo(HaveOccurred(), string(out))

@@ -47,13 +47,16 @@ var _ = Describe("A cluster with TLS", func() {
 		f.startOperator()
 		f.writeTLSSecret("mine", newUserCA(), f.memberDNSNames()...)
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSDisabled, userSecretSource), func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef = v1alpha1.ClientCertificatesRequired, userSecretSource.SecretRef
+			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef =
+				v1alpha1.ClientCertificatesRequired, userSecretSource.SecretRef
 		})
 		f.awaitReady()
 		Expect(f.secret("x-client-tls").Data["tls.key"]).To(Equal(f.secret("mine").Data["tls.key"]))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
 		f.expectModes(v1alpha1.TLSDisabled, v1alpha1.TLSDisabled)
-		Eventually(func() map[string][]byte { return f.secret("x-tls").Data }).WithTimeout(waitTimeout).Should(BeEmpty(), "unused keys must be removed")
+		Eventually(func() map[string][]byte {
+			return f.secret("x-tls").Data
+		}).WithTimeout(waitTimeout).Should(BeEmpty(), "unused keys must be removed")
 	})
 
 	It("drops the client certificates when client TLS is disabled", func(ctx SpecContext) {
@@ -82,9 +85,11 @@ var _ = Describe("A cluster with TLS", func() {
 		Eventually(tlsReady).WithTimeout(waitTimeout).Should(HavePrefix("True CertificatesHold"))
 		f.writeTLSSecretWithValidity("mine", ca, time.Hour, time.Now().Add(-50*time.Minute), f.memberDNSNames()...)
 		Eventually(tlsReady).WithTimeout(waitTimeout).Should(HavePrefix("True CertificateExpiring"))
-		Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(HavePrefix("Warning Certificates CertificateExpiring: the certificate \"client\" expires at")))
+		Eventually(f.events.all).WithTimeout(waitTimeout).
+			Should(ContainElement(HavePrefix("Warning Certificates CertificateExpiring: the certificate \"client\" expires at")))
 		end := pki.NotAfter(f.secret("mine").Data["tls.crt"])
-		Eventually(f.certificateExpiries).WithTimeout(waitTimeout).Should(Equal(map[string]float64{"client": float64(end.Unix()), "peer": float64(end.Unix())}))
+		Eventually(f.certificateExpiries).WithTimeout(waitTimeout).
+			Should(Equal(map[string]float64{"client": float64(end.Unix()), "peer": float64(end.Unix())}))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
 		f.expectModes(v1alpha1.TLSDisabled, v1alpha1.TLSDisabled)
 		Eventually(f.certificateExpiries).WithTimeout(waitTimeout).Should(BeEmpty())
@@ -117,6 +122,8 @@ func (f *fixture) certificateExpiries() map[string]float64 {
 func (f *fixture) removeCluster() {
 	GinkgoHelper()
 	Expect(kube.Delete(f.ctx, f.cluster(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
-	Eventually(func() error { return kube.Get(f.ctx, f.key(), &v1alpha1.MetaStoreCluster{}) }).WithTimeout(waitTimeout).Should(Satisfy(apierrors.IsNotFound))
+	Eventually(func() error {
+		return kube.Get(f.ctx, f.key(), &v1alpha1.MetaStoreCluster{})
+	}).WithTimeout(waitTimeout).Should(Satisfy(apierrors.IsNotFound))
 	Eventually(f.pods).WithTimeout(waitTimeout).Should(BeEmpty())
 }

@@ -67,7 +67,9 @@ func (f *fixture) writeTLSSecretWithValidity(name string, ca pki.KeyPair, lifeti
 }
 
 func (f *fixture) memberDNSNames() []string {
-	return resources.ServerCertDNSNames(&v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name}}, resources.RoleClient, "kube.test")
+	return resources.ServerCertDNSNames(&v1alpha1.MetaStoreCluster{
+		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name},
+	}, resources.RoleClient, "kube.test")
 }
 
 func (f *fixture) condition(t string) string {
@@ -137,7 +139,8 @@ var _ = Describe("TLS", func() {
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, userSecretSource))
 		stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }
 		Eventually(stalled).WithTimeout(waitTimeout).Should(
-			Equal("True CertificatesMissing: spec.tls.client.source.secretRef references Secret mine, which does not exist; create it, or reference another Secret"))
+			Equal("True CertificatesMissing: spec.tls.client.source.secretRef references Secret mine, " +
+				"which does not exist; create it, or reference another Secret"))
 		ca := newUserCA()
 		f.writeTLSSecret("mine", ca, "elsewhere")
 		Eventually(stalled).WithTimeout(waitTimeout).Should(

@@ -46,7 +46,8 @@ var _ = Describe("An upgrade", func() {
 
 		By("ignoring the approval of an earlier upgrade")
 		approve("1.3.0", false)
-		Expect(reconcile()).To(And(HavePrefix("False RollbackPossible"), HaveSuffix("spec.update.finishUpgrade to "+membertest.MemberVersion)))
+		Expect(reconcile()).
+			To(And(HavePrefix("False RollbackPossible"), HaveSuffix("spec.update.finishUpgrade to "+membertest.MemberVersion)))
 		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestFeatureLevel - 1))
 		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True"))
 

@@ -26,7 +26,9 @@ func (f *fixture) createPVCs(labels map[string]string, names ...string) map[stri
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name, Labels: labels},
 			Spec: corev1.PersistentVolumeClaimSpec{
 				StorageClassName: ptr.To("grows"), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
-				Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
+				Resources: corev1.VolumeResourceRequirements{
+					Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")},
+				},
 			},
 		}
 		Expect(kube.Create(f.ctx, pvc)).To(Succeed())

@@ -89,7 +89,9 @@ type inputResolver struct {
 func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 	keyspace := f.Spec.KeyspaceRef
 	if f.Cluster == nil && keyspace == nil {
-		f.recordCannotStartReason(true, v1alpha1.ReasonSourceClusterMissing, "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonSourceClusterMissing,
+			"MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef",
+			f.Spec.ClusterRef.Name, f.SpecFieldPath)
 	}
 	if err := f.resolveDestinationPVC(ctx); err != nil {
 		return err
@@ -100,12 +102,14 @@ func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 	if keyspace != nil {
 		return f.resolveKeyspaceConnection(ctx, keyspace.Name)
 	}
-	if c := meta.FindStatusCondition(f.Cluster.Status.Conditions, v1alpha1.ConditionAvailable); c == nil || c.Status == metav1.ConditionFalse {
+	if c := meta.FindStatusCondition(f.Cluster.Status.Conditions, v1alpha1.ConditionAvailable); c == nil ||
+		c.Status == metav1.ConditionFalse {
 		why := "it has not started serving yet"
 		if c != nil {
 			why = c.Message
 		}
-		f.recordCannotStartReason(false, v1alpha1.ReasonSourceClusterNotAvailable, "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
+		f.recordCannotStartReason(false, v1alpha1.ReasonSourceClusterNotAvailable,
+			"Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
 		return nil
 	}
 	return f.resolveMemberEndpoints(ctx)
@@ -129,16 +133,19 @@ func (f *inputResolver) resolveDestinationPVC(ctx context.Context) (err error) {
 	case err != nil:
 		return err
 	case pvc != nil && pvc.DeletionTimestamp != nil:
-		f.recordCannotStartReason(true, v1alpha1.ReasonPVCDeleting, "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonPVCDeleting,
+			"PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil && pvc.Status.Phase == corev1.ClaimLost:
-		f.recordCannotStartReason(true, v1alpha1.ReasonPVCLost, "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonPVCLost,
+			"PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil:
 	case d.Create != nil && f.Owner.GetDeletionTimestamp() == nil:
 		f.PVCNeedsCreation = true
 	default:
 		f.PVCDeleted = true
-		f.recordCannotStartReason(true, v1alpha1.ReasonPVCMissing, "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
-			"%s.destination.pvc, or set that field's create option", d.ClaimName, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonPVCMissing,
+			"PersistentVolumeClaim %s does not exist; create it, reference another one in "+
+				"%s.destination.pvc, or set that field's create option", d.ClaimName, f.SpecFieldPath)
 	}
 	return nil
 }
@@ -157,10 +164,14 @@ func (f *inputResolver) requiredSecrets() []requiredSecret {
 				[]string{v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey}})
 		}
 		if s.CASecretRef != nil {
-			out = append(out, requiredSecret{f.SpecFieldPath + ".destination.objectStore.caSecretRef", s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA}})
+			out = append(out, requiredSecret{
+				f.SpecFieldPath + ".destination.objectStore.caSecretRef", s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA},
+			})
 		}
 		if p := s.Proxy; p != nil && p.URLSecretRef != nil {
-			out = append(out, requiredSecret{f.SpecFieldPath + ".destination.objectStore.proxy.urlSecretRef", p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL}})
+			out = append(out, requiredSecret{
+				f.SpecFieldPath + ".destination.objectStore.proxy.urlSecretRef", p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL},
+			})
 		}
 	}
 	if e := f.Spec.Encryption; e != nil {
@@ -180,7 +191,8 @@ func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 			return err
 		}
 		if s == nil {
-			f.recordCannotStartReason(true, v1alpha1.ReasonSecretMissing, "%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
+			f.recordCannotStartReason(true, v1alpha1.ReasonSecretMissing,
+				"%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
 			continue
 		}
 		f.hashSecretVersion(s)
@@ -189,7 +201,8 @@ func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 				f.AgeRecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
 			}
 			if len(s.Data[key]) == 0 {
-				f.recordCannotStartReason(true, v1alpha1.ReasonSecretInvalid, "Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
+				f.recordCannotStartReason(true, v1alpha1.ReasonSecretInvalid,
+					"Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
 			}
 		}
 	}

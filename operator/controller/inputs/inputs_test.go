@@ -69,7 +69,9 @@ func unreadyKeyspace(reason string) func(*fixture) {
 	return func(s *fixture) {
 		k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: named("blue")}
 		k.UID, k.Status.SecretName = "one", "blue-keyspace"
-		k.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reason, Message: "it says so"}}
+		k.Status.Conditions = []metav1.Condition{
+			{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reason, Message: "it says so"},
+		}
 		s.objects = append(s.objects, k)
 		s.addSecret("blue-keyspace", resources.KeyspaceSecretEndpointKey).OwnerReferences = []metav1.OwnerReference{
 			*metav1.NewControllerRef(k, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreKeyspace)),
@@ -94,7 +96,9 @@ func find(t *testing.T, changes []func(*fixture)) BackupPodInputs {
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(append(s.objects, s.pod)...).Build()
 	owner := &v1alpha1.MetaStoreBackup{ObjectMeta: named("a"), Spec: s.spec}
-	found, err := BackupPodInputsRequest{CachedReader: c, APIReader: c, Owner: owner, Spec: &owner.Spec, SpecFieldPath: "spec", Cluster: s.cluster}.ResolveInputs(t.Context())
+	found, err := BackupPodInputsRequest{
+		CachedReader: c, APIReader: c, Owner: owner, Spec: &owner.Spec, SpecFieldPath: "spec", Cluster: s.cluster,
+	}.ResolveInputs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +122,8 @@ func TestFindReportsMissingInputs(t *testing.T) {
 		},
 		{
 			"incomplete bucket credentials", with(toBucket, func(s *fixture) { s.addSecret("s3", v1alpha1.StoreKeyAccessKeyID) }),
-			true, "SecretInvalid", "Secret s3, referenced by spec.destination.objectStore.credentialsSecretRef, has no key secret-access-key",
+			true, "SecretInvalid",
+			"Secret s3, referenced by spec.destination.objectStore.credentialsSecretRef, has no key secret-access-key",
 		},
 		{"no encryption key", with(encrypted), true, "SecretMissing", "spec.encryption.secretRef references Secret age"},
 		{"no identity for a restore test", with(encrypted, func(s *fixture) {
@@ -127,7 +132,10 @@ func TestFindReportsMissingInputs(t *testing.T) {
 		}), true, "SecretInvalid", "has no key identity"},
 		{"no CA", with(withTLSAndAuth), false, "CertificatesMissing", "Secret x-tls"},
 		{"no root password", with(withTLSAndAuth, withCertificates), false, "CredentialsMissing", "no root password"},
-		{"no keyspace", with(forKeyspace), true, "KeyspaceMissing", "MetaStoreKeyspace blue does not exist; create it, or reference another one in spec.keyspaceRef"},
+		{
+			"no keyspace", with(forKeyspace), true, "KeyspaceMissing",
+			"MetaStoreKeyspace blue does not exist; create it, or reference another one in spec.keyspaceRef",
+		},
 		{"an unavailable keyspace", with(forKeyspace, unreadyKeyspace("ClusterUnavailable")), false, "KeyspaceNotReady", "it says so"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -150,9 +158,13 @@ func TestFindMembers(t *testing.T) {
 			s.cluster.Status.Alarms = []v1alpha1.AlarmStatus{{Type: v1alpha1.AlarmCorrupt, MemberID: "a0", Member: "x-0"}}
 		}), resources.MemberConnection{Endpoints: []string{"http://x-1.x-peers.ns.svc:2379"}}},
 		{"TLS and authentication", with(withTLSAndAuth, withCertificates, withPassword), resources.MemberConnection{
-			Endpoints: []string{"https://x-0.x-peers.ns.svc:2379"}, CASecretName: "x-tls", ClientCertSecretName: "x-client-tls", AuthEnabled: true,
+			Endpoints: []string{"https://x-0.x-peers.ns.svc:2379"}, CASecretName: "x-tls",
+			ClientCertSecretName: "x-client-tls", AuthEnabled: true,
 		}},
-		{"a full keyspace is readable", with(forKeyspace, unreadyKeyspace("Full")), resources.MemberConnection{Endpoints: []string{"value"}}},
+		{
+			"a full keyspace is readable", with(forKeyspace, unreadyKeyspace("Full")),
+			resources.MemberConnection{Endpoints: []string{"value"}},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := find(t, c.changes); got.WaitReason != nil || !reflect.DeepEqual(got.MemberConnection, c.want) {

@@ -22,7 +22,8 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 		return err
 	}
 	if k == nil {
-		f.recordCannotStartReason(true, v1alpha1.ReasonSourceKeyspaceMissing, "MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.SpecFieldPath)
+		f.recordCannotStartReason(true, v1alpha1.ReasonSourceKeyspaceMissing,
+			"MetaStoreKeyspace %s does not exist; create it, or reference another one in %s.keyspaceRef", name, f.SpecFieldPath)
 		return nil
 	}
 	f.Keyspace = k
@@ -38,16 +39,19 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 	// or invalid Secret.
 	deleting := k.DeletionTimestamp != nil
 	if s != nil && !kube.IsKeyspaceSecret(s, k) {
-		f.recordCannotStartReason(deleting, v1alpha1.ReasonSourceKeyspaceNotReady, "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
+		f.recordCannotStartReason(deleting, v1alpha1.ReasonSourceKeyspaceNotReady,
+			"Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
 		return nil
 	}
 	if s == nil || len(s.Data[resources.KeyspaceSecretEndpointKey]) == 0 {
-		f.recordCannotStartReason(deleting, v1alpha1.ReasonSourceKeyspaceNotReady, "Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
+		f.recordCannotStartReason(deleting, v1alpha1.ReasonSourceKeyspaceNotReady,
+			"Keyspace %s cannot be backed up now: Secret %s has no endpoint", name, k.Status.SecretName)
 		return nil
 	}
 	f.MemberConnection = resources.MemberConnection{Endpoints: []string{string(s.Data[resources.KeyspaceSecretEndpointKey])}}
 	if len(s.Data[corev1.TLSCertKey]) > 0 {
-		f.MemberConnection.CASecretName, f.MemberConnection.CACertDataKey, f.MemberConnection.ClientCertSecretName = s.Name, resources.KeyspaceSecretCABundleKey, s.Name
+		f.MemberConnection.CASecretName, f.MemberConnection.CACertDataKey, f.MemberConnection.ClientCertSecretName =
+			s.Name, resources.KeyspaceSecretCABundleKey, s.Name
 		f.addToSecretsHash(s.Data[resources.KeyspaceSecretCABundleKey])
 	}
 	return nil
@@ -58,7 +62,8 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 // with replication.
 var notReadyReasonsAllowingBackup = []string{
 	v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceAwaitingFinalBackup, v1alpha1.ReasonKeyspaceFinalBackupFailed,
-	v1alpha1.ReasonReplicaFailing, v1alpha1.ReasonReplicaPromoting, v1alpha1.ReasonReplicaPromotionRefused, v1alpha1.ReasonReplicaRejected, v1alpha1.ReasonReplicaFenced,
+	v1alpha1.ReasonReplicaFailing, v1alpha1.ReasonReplicaPromoting, v1alpha1.ReasonReplicaPromotionRefused,
+	v1alpha1.ReasonReplicaRejected, v1alpha1.ReasonReplicaFenced,
 }
 
 // keyspaceUnreadableReason returns why clients cannot read a keyspace, or "" if they can.

@@ -18,7 +18,8 @@ import (
 func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 	c := f.Cluster
 	list := &corev1.PodList{}
-	if err := f.CachedReader.List(ctx, list, client.InNamespace(c.Namespace), client.MatchingLabels(resources.SelectorLabels(c.Name))); err != nil {
+	if err := f.CachedReader.List(ctx, list, client.InNamespace(c.Namespace),
+		client.MatchingLabels(resources.SelectorLabels(c.Name))); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
 	var members []int
@@ -37,7 +38,8 @@ func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 		members = archiverEndpointOrdinals(c)
 	}
 	if len(members) == 0 {
-		f.recordCannotStartReason(false, v1alpha1.ReasonSourceClusterNotAvailable, "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
+		f.recordCannotStartReason(false, v1alpha1.ReasonSourceClusterNotAvailable,
+			"Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
 		return nil
 	}
 	slices.Sort(members)
@@ -66,11 +68,15 @@ func archiverEndpointOrdinals(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 // memberHasCorruptAlarm reports whether the member in a pod has a CORRUPT alarm, which means that its data
 // differs from the other members'.
 func memberHasCorruptAlarm(c *v1alpha1.MetaStoreCluster, pod string) bool {
-	return slices.ContainsFunc(c.Status.Alarms, func(a v1alpha1.AlarmStatus) bool { return a.Type == v1alpha1.AlarmCorrupt && a.Member == pod })
+	return slices.ContainsFunc(c.Status.Alarms, func(a v1alpha1.AlarmStatus) bool {
+		return a.Type == v1alpha1.AlarmCorrupt && a.Member == pod
+	})
 }
 
 func isLearner(c *v1alpha1.MetaStoreCluster, pod string) bool {
-	return slices.ContainsFunc(c.Status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == pod && m.Role == v1alpha1.RoleLearner })
+	return slices.ContainsFunc(c.Status.Members, func(m v1alpha1.MemberStatus) bool {
+		return m.Name == pod && m.Role == v1alpha1.RoleLearner
+	})
 }
 
 // resolveCredentials finds the Secrets with the certificates and the root password that the backup pod uses
@@ -101,7 +107,8 @@ func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) err
 			return err
 		}
 		if password == nil || len(password.Data[corev1.BasicAuthPasswordKey]) == 0 {
-			f.recordCannotStartReason(false, v1alpha1.ReasonSourceCredentialsMissing, "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
+			f.recordCannotStartReason(false, v1alpha1.ReasonSourceCredentialsMissing,
+				"Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
 		} else {
 			f.hashSecretVersion(password)
 		}

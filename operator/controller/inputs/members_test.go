@@ -47,7 +47,11 @@ func TestBackupsPresentTheAdminCertificate(t *testing.T) {
 		"all know it":         {[]corev1.Pod{pod("x-0", knows), pod("x-1", knows)}, true},
 	} {
 		api := podsOnly{pods: c.pods}
-		f := &inputResolver{BackupPodInputsRequest: BackupPodInputsRequest{CachedReader: api, APIReader: api, Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}}}}
+		f := &inputResolver{
+			BackupPodInputsRequest: BackupPodInputsRequest{
+				CachedReader: api, APIReader: api, Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "x"}},
+			},
+		}
 		if err := f.resolveMemberEndpoints(t.Context()); err != nil || f.MemberConnection.UseAdminCert != c.want {
 			t.Errorf("%s: the Job shows it: %t, %v", name, f.MemberConnection.UseAdminCert, err)
 		}

@@ -30,7 +30,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedKeyspa
 	}
 	if err := r.executeAction(ctx, o, d.Action); err != nil {
 		if !kube.IsStaleReadError(err) {
-			r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s; this step failed: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed,
+				string(d.Action), "%s; this step failed: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
@@ -53,7 +54,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a k
 	case keyspace.SkipBootstrapRestore:
 		annotations := map[string]any{}
 		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspaceObject)
-		return kube.PatchIfUIDMatches(ctx, r.Client, o.keyspaceObject, map[string]any{"metadata": map[string]any{"annotations": annotations}})
+		return kube.PatchIfUIDMatches(ctx, r.Client, o.keyspaceObject,
+			map[string]any{"metadata": map[string]any{"annotations": annotations}})
 	case keyspace.WriteSecret:
 		err := r.writeSecret(ctx, o)
 		if err == nil {

@@ -44,7 +44,8 @@ func (o *observedKeyspace) checkSecretOwnership() bool {
 	// Secret.
 	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil:
 		w.OrphanedSecretHasFinalizer = secretHasFinalizer(s)
-		o.recordCannotServeReason(false, v1alpha1.ReasonKeyspaceSecretLeftOver, "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
+		o.recordCannotServeReason(false, v1alpha1.ReasonKeyspaceSecretLeftOver,
+			"Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
 	case o.keyspaceTrustsSecretCA(s):
 		return true
 	default:

@@ -36,7 +36,9 @@ func TestSecretAdoption(t *testing.T) {
 	}{
 		{"restored", func(*observedKeyspace) {}, "writable"},
 		{"restored before the keyspace exists", func(o *observedKeyspace) { o.plannerState.ObservedKeyspace = nil }, "writable"},
-		{"restored, and the keyspace has no CA", func(o *observedKeyspace) { o.plannerState.ObservedKeyspace.Settings.ClientCA = nil }, "writable"},
+		{"restored, and the keyspace has no CA", func(o *observedKeyspace) {
+			o.plannerState.ObservedKeyspace.Settings.ClientCA = nil
+		}, "writable"},
 		{"with a replaced CA", func(o *observedKeyspace) { o.credentialsSecret.Data = replaced.MergeIntoSecretData(nil) }, "untrusted"},
 		{"without the CA key", func(o *observedKeyspace) { delete(o.credentialsSecret.Data, "ca.key") }, "untrusted"},
 		{"with a client certificate in place of the CA", func(o *observedKeyspace) {
@@ -48,17 +50,24 @@ func TestSecretAdoption(t *testing.T) {
 			o.credentialsSecret.OwnerReferences = []metav1.OwnerReference{earlier}
 			o.credentialsSecret.OwnerReferences[0].Kind = "SealedSecret"
 		}, "taken"},
-		{"with the earlier owner", func(o *observedKeyspace) { o.credentialsSecret.OwnerReferences = []metav1.OwnerReference{earlier} }, "left over"},
+		{"with the earlier owner", func(o *observedKeyspace) {
+			o.credentialsSecret.OwnerReferences = []metav1.OwnerReference{earlier}
+		}, "left over"},
 		{"deleted, with the finalizer", func(o *observedKeyspace) {
 			o.credentialsSecret.Data, o.credentialsSecret.DeletionTimestamp = replaced.MergeIntoSecretData(nil), &metav1.Time{Time: now}
 			o.credentialsSecret.Finalizers = []string{v1alpha1.FinalizerKeyspace}
 		}, "abandoned"},
 	} {
 		o := &observedKeyspace{
-			now: now, desiredCredentials: current, keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "new"}},
-			plannerState: keyspace.State{Name: "blue", ObservedKeyspace: &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: current.TrustedCAs}}},
+			now: now, desiredCredentials: current,
+			keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "new"}},
+			plannerState: keyspace.State{
+				Name: "blue", ObservedKeyspace: &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: current.TrustedCAs}},
+			},
 		}
-		o.credentialsSecret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Labels: newSecret(o).Labels}, Data: current.MergeIntoSecretData(nil)}
+		o.credentialsSecret = &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Labels: newSecret(o).Labels}, Data: current.MergeIntoSecretData(nil),
+		}
 		c.change(o)
 		var got string
 		switch w := &o.plannerState; {

@@ -50,7 +50,8 @@ func explainPendingBootstrapRestore(k *v1alpha1.MetaStoreKeyspace, name string, 
 	case restore.Spec.KeyspaceName != k.Name:
 		return wait(true, "the restore is not for this keyspace; recreate it with mode Keyspace and keyspaceName %s", k.Name)
 	}
-	if at := restore.Status.CompletedAt; at.Before(&k.CreationTimestamp) && meta.IsStatusConditionTrue(restore.Status.Conditions, v1alpha1.ConditionComplete) {
+	if at := restore.Status.CompletedAt; at.Before(&k.CreationTimestamp) &&
+		meta.IsStatusConditionTrue(restore.Status.Conditions, v1alpha1.ConditionComplete) {
 		return wait(true, "the restore ran for a previous keyspace; delete and recreate it")
 	}
 	if failed := meta.FindStatusCondition(restore.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Status == "True" {

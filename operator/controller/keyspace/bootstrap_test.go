@@ -33,7 +33,10 @@ func TestBootstrapProgress(t *testing.T) {
 		{"new", &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{KeyspaceName: "k"}}, false, "has not started"},
 		{"failed", ended(v1alpha1.ConditionFailed, -time.Hour), true, "the disk is full"},
 		{"complete", ended(v1alpha1.ConditionComplete, time.Hour), false, "all is there"},
-		{"complete before the keyspace was made", ended(v1alpha1.ConditionComplete, -time.Hour), true, "the restore ran for a previous keyspace; delete and recreate it"},
+		{
+			"complete before the keyspace was made", ended(v1alpha1.ConditionComplete, -time.Hour), true,
+			"the restore ran for a previous keyspace; delete and recreate it",
+		},
 	} {
 		k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "k", CreationTimestamp: made}}
 		if h := explainPendingBootstrapRestore(k, "r", c.found); h.NeedsUserAction != c.needsUser || !strings.Contains(h.Message, c.want) {

@@ -55,7 +55,10 @@ func (r *Reconciler) connectToCluster(ctx context.Context, c *v1alpha1.MetaStore
 	if err != nil {
 		return cachedConnection{}, err
 	}
-	next := cachedConnection{MemberConnection: found, keyspaceClient: r.NewKeyspaceClient(found.Credentials), clusterUID: c.UID, lookupStartedAt: now, expiresAt: r.Now().Add(r.RequeueIntervals.WaitingPollInterval)}
+	next := cachedConnection{
+		MemberConnection: found, keyspaceClient: r.NewKeyspaceClient(found.Credentials), clusterUID: c.UID,
+		lookupStartedAt: now, expiresAt: r.Now().Add(r.RequeueIntervals.WaitingPollInterval),
+	}
 	r.connectionCache.put(c, next)
 	return next, nil
 }

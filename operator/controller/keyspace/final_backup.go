@@ -64,7 +64,8 @@ func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace
 	w.SecretNameConflict = secret != nil && !kube.IsKeyspaceSecret(secret, o.keyspaceObject)
 	w.CredentialsMissing = !bootstrapped || secret == nil || w.SecretNameConflict
 	list := &v1alpha1.MetaStoreBackupList{}
-	if err := r.APIReader.List(ctx, list, client.InNamespace(o.keyspaceObject.Namespace), client.MatchingLabels{v1alpha1.LabelPurpose: backupPurposeDeletion}); err != nil {
+	if err := r.APIReader.List(ctx, list, client.InNamespace(o.keyspaceObject.Namespace),
+		client.MatchingLabels{v1alpha1.LabelPurpose: backupPurposeDeletion}); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
 	name := fmt.Sprintf("%s-final-%d", w.Name, o.keyspaceObject.DeletionTimestamp.Unix())
@@ -74,7 +75,8 @@ func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace
 		if next, err = r.findFinalBackup(ctx, o, list.Items, fmt.Sprintf("%s-%d", name, n)); err != nil {
 			break
 		}
-		due := newest.KeyspaceChangedSinceBackup && (n <= maxFinalBackupAttemptsWithoutDelay || !o.now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
+		due := newest.KeyspaceChangedSinceBackup &&
+			(n <= maxFinalBackupAttemptsWithoutDelay || !o.now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
 		if next.State != keyspace.BackupMissing || due {
 			newest, next.IsLastAttempt = next, n == maxFinalBackupAttempts
 		}
@@ -89,7 +91,9 @@ func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace
 }
 
 // findFinalBackup returns the state of the final backup with the given name.
-func (r *Reconciler) findFinalBackup(ctx context.Context, o *observedKeyspace, all []v1alpha1.MetaStoreBackup, name string) (*keyspace.FinalBackup, error) {
+func (r *Reconciler) findFinalBackup(
+	ctx context.Context, o *observedKeyspace, all []v1alpha1.MetaStoreBackup, name string,
+) (*keyspace.FinalBackup, error) {
 	out := &keyspace.FinalBackup{Name: name}
 	i := slices.IndexFunc(all, func(b v1alpha1.MetaStoreBackup) bool {
 		return b.Name == name && b.Spec.KeyspaceRef != nil && b.Spec.KeyspaceRef.Name == o.keyspaceObject.Name
@@ -118,7 +122,8 @@ func (r *Reconciler) findFinalBackup(ctx context.Context, o *observedKeyspace, a
 		}
 		out.State = keyspace.BackupComplete
 		m := b.Status.Manifest
-		out.KeyspaceChangedSinceBackup = m == nil || m.Revision < o.plannerState.ObservedKeyspace.Revision || b.Annotations[annotationAuthRevision] != o.authRevision()
+		out.KeyspaceChangedSinceBackup = m == nil || m.Revision < o.plannerState.ObservedKeyspace.Revision ||
+			b.Annotations[annotationAuthRevision] != o.authRevision()
 		if at := b.Status.CompletedAt; at != nil {
 			out.CompletedAt = at.Time
 		}
@@ -136,9 +141,13 @@ func (r *Reconciler) createFinalBackup(ctx context.Context, o *observedKeyspace)
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.keyspaceObject.Namespace, Name: o.plannerState.FinalBackup.Name,
-			Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}, Annotations: map[string]string{annotationAuthRevision: o.authRevision()},
+			Labels:      map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion},
+			Annotations: map[string]string{annotationAuthRevision: o.authRevision()},
 		},
-		Spec: v1alpha1.MetaStoreBackupSpec{KeyspaceRef: &v1alpha1.KeyspaceRef{Name: o.keyspaceObject.Name}, BackupSettings: *o.keyspaceObject.Spec.DeletionBackup.DeepCopy()},
+		Spec: v1alpha1.MetaStoreBackupSpec{
+			KeyspaceRef:    &v1alpha1.KeyspaceRef{Name: o.keyspaceObject.Name},
+			BackupSettings: *o.keyspaceObject.Spec.DeletionBackup.DeepCopy(),
+		},
 	}, client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		return kube.ErrStaleObservation

@@ -36,9 +36,17 @@ func withObjects(t *testing.T, objects ...client.Object) *Reconciler {
 // is being deleted.
 func deletedWithBackup(present member.Keyspace) *observedKeyspace {
 	deleted := metav1.NewTime(time.Unix(1000, 0))
-	o := &observedKeyspace{now: deleted.Time, keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted}}}
+	o := &observedKeyspace{
+		now: deleted.Time,
+		keyspaceObject: &v1alpha1.MetaStoreKeyspace{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted},
+		},
+	}
 	o.keyspaceObject.Spec.DeletionPolicy, o.keyspaceObject.Spec.DeletionBackup = v1alpha1.KeyspaceBackup, &v1alpha1.BackupSettings{}
-	o.plannerState = keyspace.State{Name: "a", SecretName: "blue-keyspace", PreviouslyCreated: true, Deleting: true, HasFinalizer: true, DeleteDataOnDeletion: true, ObservedKeyspace: &present}
+	o.plannerState = keyspace.State{
+		Name: "a", SecretName: "blue-keyspace", PreviouslyCreated: true, Deleting: true, HasFinalizer: true,
+		DeleteDataOnDeletion: true, ObservedKeyspace: &present,
+	}
 	return o
 }
 
@@ -82,7 +90,11 @@ func TestNoBackupWithoutTheSecret(t *testing.T) {
 func TestFinalBackupRetryLimit(t *testing.T) {
 	r := withObjects(t, newSecret(deletedWithBackup(member.Keyspace{})))
 	for n := 1; n <= maxFinalBackupAttempts; n++ {
-		made := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "a-final-1000", Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}}}
+		made := &v1alpha1.MetaStoreBackup{
+			ObjectMeta: metav1.ObjectMeta{
+				Namespace: "tenants", Name: "a-final-1000", Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion},
+			},
+		}
 		if n > 1 {
 			made.Name += fmt.Sprint("-", n)
 		}

@@ -43,10 +43,15 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 	o := &observedKeyspace{now: r.Now(), keyspaceObject: k}
 	o.plannerState = keyspace.State{
 		Name: resources.KeyspaceName(k.Namespace, k.Name), SecretName: resources.KeyspaceSecretName(k),
-		DeleteDataOnDeletion: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsFinalBackup(k), HasFinalizer: hasFinalizer(k), Deleting: k.DeletionTimestamp != nil,
-		PreviouslyCreated: k.Status.Keyspace != "", FinalBackupRequired: wantsFinalBackup(k) && k.Status.Keyspace != "" && cluster.IsKeyspaceBootstrapped(k),
+		DeleteDataOnDeletion: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsFinalBackup(k),
+		HasFinalizer:         hasFinalizer(k), Deleting: k.DeletionTimestamp != nil,
+		PreviouslyCreated:   k.Status.Keyspace != "",
+		FinalBackupRequired: wantsFinalBackup(k) && k.Status.Keyspace != "" && cluster.IsKeyspaceBootstrapped(k),
 	}
-	for _, observer := range []func(context.Context, *observedKeyspace) error{r.observeBootstrapRestore, r.observeCluster, r.checkClusterAllowsKeyspace, r.observeKeyspace, computeKeyspaceLimits, r.observeSecret, r.observeSecretFinalizer, r.observeFinalBackup} {
+	for _, observer := range []func(context.Context, *observedKeyspace) error{
+		r.observeBootstrapRestore, r.observeCluster, r.checkClusterAllowsKeyspace, r.observeKeyspace,
+		computeKeyspaceLimits, r.observeSecret, r.observeSecretFinalizer, r.observeFinalBackup,
+	} {
 		if err := observer(ctx, o); err != nil {
 			return nil, err
 		}
@@ -58,7 +63,9 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 // already recorded. needsUser is true if only the user can fix the cause.
 func (o *observedKeyspace) recordCannotServeReason(needsUser bool, reason, format string, args ...any) {
 	if o.plannerState.ClusterRejectionReason == nil {
-		o.plannerState.ClusterRejectionReason = &keyspace.WaitReason{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
+		o.plannerState.ClusterRejectionReason = &keyspace.WaitReason{
+			Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser,
+		}
 	}
 }
 
@@ -73,7 +80,8 @@ func (o *observedKeyspace) recordClusterUnreachable(reason, format string, args 
 func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) error {
 	key := cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	if r.WatchNamespace != "" && key.Namespace != r.WatchNamespace {
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceClusterNotWatched, "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.WatchNamespace, key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceClusterNotWatched,
+			"The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.WatchNamespace, key)
 		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterNotWatched, "The operator does not manage MetaStoreCluster %s", key)
 		return nil
 	}
@@ -91,7 +99,8 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	}
 	if o.cluster == nil {
 		o.plannerState.ClusterGone = true
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceClusterMissing, "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceClusterMissing,
+			"MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
 		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterMissing, "MetaStoreCluster %s does not exist", key)
 		return nil
 	}
@@ -110,7 +119,8 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	case available == nil:
 		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterUnavailable, "MetaStoreCluster %s has not reported a status yet", key)
 	case available.Status != metav1.ConditionTrue:
-		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterUnavailable, "MetaStoreCluster %s is not available: %s", key, available.Message)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceClusterUnavailable,
+			"MetaStoreCluster %s is not available: %s", key, available.Message)
 	}
 	return nil
 }
@@ -128,15 +138,17 @@ func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observed
 		return nil
 	}
 	if c.Spec.Keyspaces == nil {
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspacesDisabled, "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspacesDisabled,
+			"Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
 		return nil
 	}
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: o.keyspaceObject.Namespace}}
 	if resources.SelectsNamespacesByLabel(c) {
 		err := r.APIReader.Get(ctx, client.ObjectKey{Name: o.keyspaceObject.Namespace}, namespace)
 		if apierrors.IsForbidden(err) {
-			o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceNamespaceUnreadable, "The operator is not permitted to read the labels of namespace %s, which "+
-				"MetaStoreCluster %s uses to select allowed namespaces: %v", o.keyspaceObject.Namespace, key, err)
+			o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceNamespaceUnreadable,
+				"The operator is not permitted to read the labels of namespace %s, which "+
+					"MetaStoreCluster %s uses to select allowed namespaces: %v", o.keyspaceObject.Namespace, key, err)
 			return nil
 		}
 		if err != nil {
@@ -144,7 +156,9 @@ func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observed
 		}
 	}
 	if !resources.AllowsNamespace(c, namespace) {
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceNamespaceNotAllowed, "MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces", key, namespace.Name)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceNamespaceNotAllowed,
+			"MetaStoreCluster %s does not allow namespace %s; its owner can change that in spec.keyspaces.allowedNamespaces",
+			key, namespace.Name)
 		return nil
 	}
 	o.plannerState.DNSNotReadyReason = o.checkDNSRouting()
@@ -159,19 +173,23 @@ func (o *observedKeyspace) checkDNSRouting() *keyspace.WaitReason {
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	switch {
 	case ready == nil || !o.plannerState.PreviouslyCreated && ready.ObservedGeneration != c.Generation:
-		return &keyspace.WaitReason{Reason: v1alpha1.ReasonKeyspaceClusterNotReady, Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
-			"be configured with the keyspace domains", key)}
+		return &keyspace.WaitReason{Reason: v1alpha1.ReasonKeyspaceClusterNotReady,
+			Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
+				"be configured with the keyspace domains", key)}
 	case ready.Status == metav1.ConditionTrue, o.plannerState.PreviouslyCreated && o.now.Before(ready.LastTransitionTime.Add(time.Minute)):
 		return nil
 	}
-	return &keyspace.WaitReason{Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s cannot route clients to its keyspaces: %s", key, ready.Message)}
+	return &keyspace.WaitReason{
+		Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s cannot route clients to its keyspaces: %s", key, ready.Message),
+	}
 }
 
 // observeKeyspace queries the members for the keyspace's current state.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
 	w.NeverServedByCluster = w.ClusterRejectionReason != nil && !w.PreviouslyCreated
-	if w.ClusterUnreachableReason != nil || w.NeverServedByCluster || w.ClusterRejectionReason != nil && !w.Deleting || w.Deleting && !w.HasFinalizer {
+	if w.ClusterUnreachableReason != nil || w.NeverServedByCluster || w.ClusterRejectionReason != nil && !w.Deleting ||
+		w.Deleting && !w.HasFinalizer {
 		return nil
 	}
 	key := cluster.ClusterKeyForKeyspace(o.keyspaceObject)
@@ -180,10 +198,12 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", key, err)
 	}
 	if o.membersLackCertificates() {
-		o.recordCannotServeReason(false, v1alpha1.ReasonKeyspaceMembersChanging, "Waiting for all members of MetaStoreCluster %s to have certificates", key)
+		o.recordCannotServeReason(false, v1alpha1.ReasonKeyspaceMembersChanging,
+			"Waiting for all members of MetaStoreCluster %s to have certificates", key)
 	}
 	if err := o.clusterConn.unreachableErr; err != nil {
-		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceMembersUnreachable, "The members of MetaStoreCluster %s are unreachable: %v", key, err)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceMembersUnreachable,
+			"The members of MetaStoreCluster %s are unreachable: %v", key, err)
 		return nil
 	}
 	present, err := o.clusterConn.keyspaceClient.GetKeyspace(ctx, o.clusterConn.Endpoints, o.plannerState.Name)
@@ -195,10 +215,12 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 	case errors.Is(err, member.ErrKeyspaceNotFound):
 	case errors.Is(err, member.ErrKeyspacesUnsupported):
 		o.plannerState.ClusterGone = true
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceVersionTooOld, "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceVersionTooOld,
+			"The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
 	default:
 		r.markClusterUnreachable(o.cluster, o.clusterConn, err)
-		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceMembersUnreachable, "The members of MetaStoreCluster %s are unreachable: %v", key, err)
+		o.recordClusterUnreachable(v1alpha1.ReasonKeyspaceMembersUnreachable,
+			"The members of MetaStoreCluster %s are unreachable: %v", key, err)
 	}
 	return nil
 }
@@ -236,12 +258,15 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (er
 	}
 	secure := o.clusterConn.ClientTLSMode != v1alpha1.TLSDisabled
 	endpoint := endpointURL(resources.KeyspaceHost(o.cluster, w.Name), secure)
-	if o.desiredCredentials, err = keyspace.ReadCredentials(data).RenewIfNeeded(w.Name, endpoint, o.clusterConn.CABundle, trusted, r.CertificateLifetimes, o.now); err != nil {
+	if o.desiredCredentials, err = keyspace.ReadCredentials(data).
+		RenewIfNeeded(w.Name, endpoint, o.clusterConn.CABundle, trusted, r.CertificateLifetimes, o.now); err != nil {
 		return err
 	}
-	w.SecretNeedsWrite = o.credentialsSecret == nil || !metav1.IsControlledBy(o.credentialsSecret, o.keyspaceObject) || !o.desiredCredentials.MatchSecretData(data)
+	w.SecretNeedsWrite = o.credentialsSecret == nil || !metav1.IsControlledBy(o.credentialsSecret, o.keyspaceObject) ||
+		!o.desiredCredentials.MatchSecretData(data)
 	if w.SecretNeedsWrite && r.secretWriteLimiter.limitReached(o.keyspaceObject.UID, o.now) {
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSecretContested, "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSecretContested,
+			"Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
 	}
 	if o.requiresClientCert() {
 		w.DesiredSettings.ClientCA, w.CABundleTooLarge = o.desiredCredentials.ClientCABundle(trusted)

@@ -45,7 +45,9 @@ func TestBusyClustersAreNotQueried(t *testing.T) {
 		}
 		r.Client = fake.NewClientBuilder().WithScheme(scheme).WithObjects(c).Build()
 		r.APIReader = r.Client
-		o := &observedKeyspace{keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}}}
+		o := &observedKeyspace{
+			keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}},
+		}
 		o.keyspaceObject.Spec.ClusterRef = v1alpha1.KeyspaceClusterRef{Namespace: "stores", Name: "x"}
 		if err := r.observeCluster(t.Context(), o); err != nil {
 			t.Fatal(err)

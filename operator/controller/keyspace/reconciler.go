@@ -88,12 +88,17 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	}
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorekeyspace").
-		WatchesRawSource(r.optionalCache.EventSource(&v1alpha1.MetaStoreKeyspace{}, self, predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToAllKeyspaces), builder.WithPredicates(clusterUpdatePredicate(clusterChangeAffectsAllKeyspaces))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToUnreadyKeyspaces), builder.WithPredicates(clusterUpdatePredicate(clusterChangeMayUnblockKeyspaces))).
+		WatchesRawSource(r.optionalCache.EventSource(&v1alpha1.MetaStoreKeyspace{}, self,
+			predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToAllKeyspaces),
+			builder.WithPredicates(clusterUpdatePredicate(clusterChangeAffectsAllKeyspaces))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToUnreadyKeyspaces),
+			builder.WithPredicates(clusterUpdatePredicate(clusterChangeMayUnblockKeyspaces))).
 		// Only the metadata of Secrets is cached, never their content.
-		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapCertSecretToKeyspaces), builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
-		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestForOwner(mgr.GetScheme(), mgr.GetRESTMapper(), &v1alpha1.MetaStoreKeyspace{}, handler.OnlyControllerOwner())).
+		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapCertSecretToKeyspaces),
+			builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
+		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestForOwner(mgr.GetScheme(), mgr.GetRESTMapper(),
+			&v1alpha1.MetaStoreKeyspace{}, handler.OnlyControllerOwner())).
 		WithOptions(r.RequeueIntervals.ControllerOptions(r.MaxConcurrentReconciles)).
 		Complete(r)
 }
@@ -111,7 +116,8 @@ func clusterUpdatePredicate(match func(before, after *v1alpha1.MetaStoreCluster)
 // clusterChangeAffectsAllKeyspaces reports whether an update of a MetaStoreCluster requires reconciling every
 // keyspace in it.
 func clusterChangeAffectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
-	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID || isClusterRestoring(before) != isClusterRestoring(after) ||
+	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID ||
+		isClusterRestoring(before) != isClusterRestoring(after) ||
 		conditionChanged(before, after, v1alpha1.ConditionAvailable) || conditionChanged(before, after, v1alpha1.ConditionTLSReady)
 }
 
@@ -135,7 +141,8 @@ func (r *Reconciler) mapCertSecretToKeyspaces(ctx context.Context, s client.Obje
 	if name := s.GetName(); clusterName == "" || name != first && name != resources.FallbackSecretName(clusterName, first) {
 		return nil
 	}
-	return r.mapToAllKeyspaces(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: s.GetNamespace(), Name: clusterName}})
+	return r.mapToAllKeyspaces(ctx,
+		&v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: s.GetNamespace(), Name: clusterName}})
 }
 
 // mapToAllKeyspaces maps a changed cluster to all of its MetaStoreKeyspaces. It also drops the cluster's
@@ -152,7 +159,9 @@ func (r *Reconciler) mapToUnreadyKeyspaces(ctx context.Context, c client.Object)
 	})
 }
 
-func (r *Reconciler) keyspaceReconcileRequests(ctx context.Context, c client.Object, match func(*v1alpha1.MetaStoreKeyspace) bool) []reconcile.Request {
+func (r *Reconciler) keyspaceReconcileRequests(
+	ctx context.Context, c client.Object, match func(*v1alpha1.MetaStoreKeyspace) bool,
+) []reconcile.Request {
 	list := &v1alpha1.MetaStoreKeyspaceList{}
 	err := r.keyspaceReader(ctx).List(ctx, list, client.InNamespace(r.WatchNamespace), client.UnsafeDisableDeepCopy)
 	if meta.IsNoMatchError(err) || apierrors.IsForbidden(err) {

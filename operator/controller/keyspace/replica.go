@@ -19,7 +19,9 @@ func (r *Reconciler) reconcileReplica(ctx context.Context, o *observedKeyspace, 
 		return d
 	}
 	if !o.cluster.Spec.Keyspaces.AllowReplicas {
-		o.replica.NotAllowed = fmt.Sprintf("MetaStoreCluster %s does not allow spec.replicaOf; its owner can set spec.keyspaces.allowReplicas", cluster.ClusterKeyForKeyspace(k))
+		o.replica.NotAllowed = fmt.Sprintf(
+			"MetaStoreCluster %s does not allow spec.replicaOf; its owner can set spec.keyspaces.allowReplicas",
+			cluster.ClusterKeyForKeyspace(k))
 	}
 	o.replica.Observe(ctx, o.clusterConn.keyspaceClient, o.clusterConn.Endpoints)
 	if d.Action == keyspace.NoAction || o.replica.WantsPromotion() {

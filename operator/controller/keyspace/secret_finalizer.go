@@ -43,7 +43,8 @@ func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observedKeys
 		}
 		return nil
 	}
-	if o.credentialsSecret != nil && !w.SecretNameConflict && w.ClusterRejectionReason == nil && secretHasFinalizer(o.credentialsSecret) != o.secretNeedsFinalizer() {
+	if o.credentialsSecret != nil && !w.SecretNameConflict && w.ClusterRejectionReason == nil &&
+		secretHasFinalizer(o.credentialsSecret) != o.secretNeedsFinalizer() {
 		w.SecretNeedsWrite = true
 	}
 	return nil

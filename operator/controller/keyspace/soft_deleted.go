@@ -18,7 +18,8 @@ import (
 // means that both were restored from a backup of Kubernetes objects. Otherwise it is treated as new, because
 // deleting and recreating the object is the documented way to get an empty keyspace.
 func (r *Reconciler) observeSoftDeletedKeyspace(ctx context.Context, o *observedKeyspace) error {
-	const recoverable = "Keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; to start with an empty one, "
+	const recoverable = "Keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; " +
+		"to start with an empty one, "
 	w := &o.plannerState
 	w.SoftDeletedKeyspaceExists = true
 	if w.Deleting {

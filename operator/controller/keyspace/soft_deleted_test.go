@@ -18,7 +18,10 @@ func TestRecoverableKeyspaceOfAnObjectWithoutStatus(t *testing.T) {
 		want   keyspace.Action
 		advice string
 	}{
-		"restored with its Secret": {func(s *corev1.Secret) { s.OwnerReferences = nil }, keyspace.NoAction, "undelete a; to start with an empty one, delete Secret s"},
+		"restored with its Secret": {
+			func(s *corev1.Secret) { s.OwnerReferences = nil }, keyspace.NoAction,
+			"undelete a; to start with an empty one, delete Secret s",
+		},
 		"new":                      {func(s *corev1.Secret) { s.Name = "other" }, keyspace.CreateKeyspace, "undelete a --as"},
 		"new, with its own Secret": {func(*corev1.Secret) {}, keyspace.CreateKeyspace, "undelete a --as"},
 	} {
@@ -32,7 +35,8 @@ func TestRecoverableKeyspaceOfAnObjectWithoutStatus(t *testing.T) {
 		if err := r.observeSoftDeletedKeyspace(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		if d := keyspace.Next(o.plannerState); d.Action != c.want || !d.EmitWarningEvent && !d.Stalled || !strings.Contains(d.Message, c.advice) {
+		if d := keyspace.Next(o.plannerState); d.Action != c.want || !d.EmitWarningEvent && !d.Stalled ||
+			!strings.Contains(d.Message, c.advice) {
 			t.Errorf("%s: got %+v", name, d)
 		}
 	}

@@ -30,7 +30,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	updated := o.keyspaceObject.DeepCopy()
 	s := &updated.Status
 	s.ObservedGeneration = o.keyspaceObject.Generation
-	exists := o.plannerState.ObservedKeyspace != nil && d.Action != keyspace.DeleteKeyspace || d.Action == keyspace.CreateKeyspace && actErr == nil
+	exists := o.plannerState.ObservedKeyspace != nil && d.Action != keyspace.DeleteKeyspace ||
+		d.Action == keyspace.CreateKeyspace && actErr == nil
 	// Setting status.keyspace declares that this object owns the keyspace's data. Leave it unset while the
 	// keyspace may contain data from before its initial restore (spec.bootstrap).
 	if exists && !o.plannerState.HasUnexpectedData() && !o.plannerState.IsEmptinessUnknown() {
@@ -48,20 +49,25 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	o.setConditions(s, d, actErr)
 	setMetrics(updated, o.cluster)
 	changed := !equality.Semantic.DeepEqual(o.keyspaceObject.Status, *s)
-	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision != s.Revision && (changed || !o.now.Before(lastStatusUpdateTime(o.keyspaceObject).Add(minStatusRevisionUpdateInterval))) {
+	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision != s.Revision &&
+		(changed || !o.now.Before(lastStatusUpdateTime(o.keyspaceObject).Add(minStatusRevisionUpdateInterval))) {
 		s.Revision, changed = p.Revision, true
 	}
 	if !changed {
 		return nil
 	}
-	if err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.keyspaceObject), client.FieldOwner(resources.FieldManager)); err != nil {
+	if err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.keyspaceObject),
+		client.FieldOwner(resources.FieldManager)); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision > 1 && !o.plannerState.PreviouslyCreated && s.Keyspace != "" && o.plannerState.RestorePendingReason == nil {
+	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision > 1 && !o.plannerState.PreviouslyCreated &&
+		s.Keyspace != "" && o.plannerState.RestorePendingReason == nil {
 		r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, "DataFound", "Continue",
-			"Adopted the existing keyspace %s and its data; if the data is not yours, delete this object with deletionPolicy Delete and recreate it", o.plannerState.Name)
+			"Adopted the existing keyspace %s and its data; if the data is not yours, "+
+				"delete this object with deletionPolicy Delete and recreate it", o.plannerState.Name)
 	}
-	before, after := meta.FindStatusCondition(o.keyspaceObject.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionStalled)
+	before, after := meta.FindStatusCondition(o.keyspaceObject.Status.Conditions, v1alpha1.ConditionStalled),
+		meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionStalled)
 	if after != nil && (before == nil || before.Reason != after.Reason) {
 		r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)
 	}
@@ -163,25 +169,33 @@ func (o *observedKeyspace) isolatedCondition() (c metav1.Condition, known bool) 
 	}
 	status, clusterKey := &o.cluster.Status, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	tls := o.cluster.Spec.TLS
-	certificates := o.clusterConn.ClientTLSMode == v1alpha1.TLSRequired && tls != nil && tls.Client != nil && tls.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired
+	certificates := o.clusterConn.ClientTLSMode == v1alpha1.TLSRequired && tls != nil && tls.Client != nil &&
+		tls.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired
 	defaultOpen := !certificates && (status.Auth == nil || !status.Auth.Enabled)
 	switch {
 	case o.clusterConn.ClientTLSMode == v1alpha1.TLSDisabled:
-		return kube.FalseCondition(v1alpha1.ReasonKeyspaceNoTLS, fmt.Sprintf("Anyone who can reach the members can use the keyspace, because MetaStoreCluster %s "+
-			"has no client TLS; its owner can set spec.tls.client", clusterKey)), true
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceNoTLS,
+			fmt.Sprintf("Anyone who can reach the members can use the keyspace, because MetaStoreCluster %s "+
+				"has no client TLS; its owner can set spec.tls.client", clusterKey)), true
 	case len(o.plannerState.ObservedKeyspace.Settings.ClientCA) == 0:
-		return kube.FalseCondition(v1alpha1.ReasonKeyspaceOpenDuringChange, fmt.Sprintf("Anyone who can reach the members can use the keyspace until "+
-			"spec.tls.client.mode of MetaStoreCluster %s is Required", clusterKey)), true
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceOpenDuringChange,
+			fmt.Sprintf("Anyone who can reach the members can use the keyspace until "+
+				"spec.tls.client.mode of MetaStoreCluster %s is Required", clusterKey)), true
 	case defaultOpen && (status.TLS == nil || !status.TLS.Administrators):
-		return kube.FalseCondition(v1alpha1.ReasonKeyspaceAdministrationOpen, fmt.Sprintf("Anyone who can reach the members can administer all keyspaces of "+
-			"MetaStoreCluster %s; its owner can set spec.auth", clusterKey)), true
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceAdministrationOpen,
+			fmt.Sprintf("Anyone who can reach the members can administer all keyspaces of "+
+				"MetaStoreCluster %s; its owner can set spec.auth", clusterKey)), true
 	case defaultOpen:
-		return kube.FalseCondition(v1alpha1.ReasonKeyspaceDefaultOpen, fmt.Sprintf("Anyone who can reach the members of MetaStoreCluster %s can remove them or "+
-			"exhaust their quota through the default keyspace; its owner can set spec.auth, or set spec.tls.client.mode and "+
-			"clientCertificates to Required", clusterKey)), true
-	case (status.TLS == nil || status.TLS.Modes.Peer != v1alpha1.TLSRequired) && !meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionNetworkPolicyReady):
-		return kube.FalseCondition(v1alpha1.ReasonKeyspacePeersOpen, fmt.Sprintf("Anyone who can reach port %d can impersonate a member of MetaStoreCluster %s; "+
-			"its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, clusterKey)), true
+		return kube.FalseCondition(v1alpha1.ReasonKeyspaceDefaultOpen,
+			fmt.Sprintf("Anyone who can reach the members of MetaStoreCluster %s can remove them or "+
+				"exhaust their quota through the default keyspace; its owner can set spec.auth, or set spec.tls.client.mode and "+
+				"clientCertificates to Required", clusterKey)), true
+	case (status.TLS == nil || status.TLS.Modes.Peer != v1alpha1.TLSRequired) &&
+		!meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionNetworkPolicyReady):
+		return kube.FalseCondition(v1alpha1.ReasonKeyspacePeersOpen,
+			fmt.Sprintf("Anyone who can reach port %d can impersonate a member of MetaStoreCluster %s; "+
+				"its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, clusterKey)), true
 	}
-	return kube.TrueCondition(v1alpha1.ReasonKeyspaceClientCertificates, fmt.Sprintf("Only clients with a certificate from Secret %s can connect", o.plannerState.SecretName)), true
+	return kube.TrueCondition(v1alpha1.ReasonKeyspaceClientCertificates,
+		fmt.Sprintf("Only clients with a certificate from Secret %s can connect", o.plannerState.SecretName)), true
 }

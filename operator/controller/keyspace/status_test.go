@@ -42,7 +42,10 @@ func TestIsolated(t *testing.T) {
 		{"users", v1alpha1.TLSPermissive, false, changes{users, peers}, "ClientCertificates"},
 		{"certificates", v1alpha1.TLSRequired, false, changes{required, policy}, "ClientCertificates"},
 	} {
-		o := &observedKeyspace{keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, desiredCredentials: keyspace.Credentials{Endpoint: "x"}}
+		o := &observedKeyspace{
+			keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{},
+			desiredCredentials: keyspace.Credentials{Endpoint: "x"},
+		}
 		o.clusterConn.MemberConnection = &cluster.MemberConnection{ClientTLSMode: c.mode}
 		o.plannerState.ObservedKeyspace = &member.Keyspace{}
 		if !c.open {
@@ -71,7 +74,10 @@ func TestEnablingTLSDoesNotLockOutClients(t *testing.T) {
 		{v1alpha1.TLSRequired, map[*member.Keyspace]bool{nil: true, open: true, shut: true}},
 	} {
 		for present, want := range c.closes {
-			o := &observedKeyspace{clusterConn: cachedConnection{MemberConnection: &cluster.MemberConnection{ClientTLSMode: c.mode}}, plannerState: keyspace.State{ObservedKeyspace: present}}
+			o := &observedKeyspace{
+				clusterConn:  cachedConnection{MemberConnection: &cluster.MemberConnection{ClientTLSMode: c.mode}},
+				plannerState: keyspace.State{ObservedKeyspace: present},
+			}
 			if got := o.requiresClientCert(); got != want {
 				t.Errorf("%s, %+v: got %v", c.mode, present, got)
 			}
@@ -119,7 +125,10 @@ func TestSizesAreReportedInSteps(t *testing.T) {
 
 // An additional domain is published once all members are configured with it.
 func TestEndpoints(t *testing.T) {
-	o := &observedKeyspace{keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, desiredCredentials: keyspace.Credentials{Endpoint: "https://a.x-keyspaces.ns.svc:2379"}}
+	o := &observedKeyspace{
+		keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{},
+		desiredCredentials: keyspace.Credentials{Endpoint: "https://a.x-keyspaces.ns.svc:2379"},
+	}
 	o.plannerState.Name = "a"
 	o.cluster.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{Domains: []string{"stores.example.org"}}
 	first, further := o.desiredCredentials.Endpoint, "https://a.stores.example.org:2379"

@@ -57,7 +57,8 @@ func differsFromLive(desired, live client.Object) bool {
 	if isNilObject(live) {
 		return true
 	}
-	return live.GetAnnotations()[annotationAppliedHash] != desired.GetAnnotations()[annotationAppliedHash] || FirstUnownedFieldPath(desired, live) != ""
+	return live.GetAnnotations()[annotationAppliedHash] != desired.GetAnnotations()[annotationAppliedHash] ||
+		FirstUnownedFieldPath(desired, live) != ""
 }
 
 // WasAppliedByOperator reports whether the operator has applied an object with server-side apply.

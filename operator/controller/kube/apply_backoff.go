@@ -46,7 +46,9 @@ func backoffKey(cluster client.ObjectKey, name string) string {
 // NeedsApply reports whether an object differs from its desired state and should be applied now. name has the
 // form "Kind/name". While the operator is backing off because another client keeps reverting the object,
 // apply is false and conflict describes the problem.
-func (c *ApplyBackoff) NeedsApply(cluster client.ObjectKey, name string, desired, live client.Object, now time.Time) (apply bool, conflict string) {
+func (c *ApplyBackoff) NeedsApply(
+	cluster client.ObjectKey, name string, desired, live client.Object, now time.Time,
+) (apply bool, conflict string) {
 	switch {
 	case !differsFromLive(desired, live):
 		return false, ""

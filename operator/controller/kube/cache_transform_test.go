@@ -31,7 +31,10 @@ func TestStripMetadata(t *testing.T) {
 		o.SetAnnotations(map[string]string{annotationAppliedHash: "1", argoCD: "Replace=true", corev1.LastAppliedConfigAnnotation: "{}"})
 		o.SetManagedFields([]metav1.ManagedFieldsEntry{
 			{Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationApply, Time: at, FieldsV1: fields},
-			{Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationUpdate, Subresource: "status", Time: at, FieldsV1: fields},
+			{
+				Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationUpdate, Subresource: "status",
+				Time: at, FieldsV1: fields,
+			},
 			{Manager: "kubectl", Operation: metav1.ManagedFieldsOperationApply, Time: at, FieldsV1: fields},
 		})
 		if out, err := StripUnusedMetadata(o); out != o || err != nil {

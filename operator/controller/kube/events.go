@@ -53,9 +53,12 @@ const (
 // because of a quota, and what to do about it. It returns "" if the pod was created, or if the operator may
 // not read events. Kubernetes reports such rejections only in the events of the StatefulSet or Job; match
 // selects the events about this pod by their message.
-func DiagnosePodRejection(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool) (string, error) {
+func DiagnosePodRejection(
+	ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool,
+) (string, error) {
 	list := &corev1.EventList{}
-	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
+	err := live.List(ctx, list, client.InNamespace(namespace),
+		client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
 	switch {
 	case apierrors.IsForbidden(err):
 		return "", nil
@@ -65,7 +68,8 @@ func DiagnosePodRejection(ctx context.Context, live client.Reader, namespace, ow
 	var newest *corev1.Event
 	for i := range list.Items {
 		e := &list.Items[i]
-		if (e.Reason == eventReasonPodCreated || e.Reason == eventReasonPodCreateFailed) && match(e.Message) && (newest == nil || !eventTime(e).Before(eventTime(newest))) {
+		if (e.Reason == eventReasonPodCreated || e.Reason == eventReasonPodCreateFailed) && match(e.Message) &&
+			(newest == nil || !eventTime(e).Before(eventTime(newest))) {
 			newest = e
 		}
 	}

@@ -69,7 +69,8 @@ func ObserveJobState(ctx context.Context, pods, live client.Reader, j *batchv1.J
 		}
 	}
 	if newest == nil && !f.Complete && !f.Failed && !f.Terminating {
-		refusal, err := DiagnosePodRejection(ctx, live, j.Namespace, "Job", j.Name, "The pod of Job "+j.Name, func(string) bool { return true })
+		refusal, err := DiagnosePodRejection(ctx, live, j.Namespace, "Job", j.Name, "The pod of Job "+j.Name,
+			func(string) bool { return true })
 		if err != nil {
 			return nil, err
 		}
@@ -137,10 +138,12 @@ func ExplainPodNotRunning(p *corev1.Pod) (reason, message string) {
 	}
 	for _, s := range p.Status.ContainerStatuses {
 		switch {
-		case s.State.Waiting != nil && s.State.Waiting.Reason != "" && s.State.Waiting.Reason != "ContainerCreating" && s.State.Waiting.Reason != "PodInitializing":
+		case s.State.Waiting != nil && s.State.Waiting.Reason != "" && s.State.Waiting.Reason != "ContainerCreating" &&
+			s.State.Waiting.Reason != "PodInitializing":
 			return s.State.Waiting.Reason, fmt.Sprintf("Pod %s cannot start: %s", p.Name, s.State.Waiting.Message)
 		case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
-			return v1alpha1.ReasonBackupPodFailed, fmt.Sprintf("Pod %s terminated with %s (exit code %d) and reported no result", p.Name, s.State.Terminated.Reason, s.State.Terminated.ExitCode)
+			return v1alpha1.ReasonBackupPodFailed, fmt.Sprintf("Pod %s terminated with %s (exit code %d) and reported no result",
+				p.Name, s.State.Terminated.Reason, s.State.Terminated.ExitCode)
 		}
 	}
 	return "", ""

@@ -29,7 +29,8 @@ func TestJobReportsMissingStorageClass(t *testing.T) {
 	for reason, named := range map[string]*string{"StorageClassMissing": nil, "Unschedulable": &class} {
 		pvc := &corev1.PersistentVolumeClaim{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "apps", Name: "backups"},
-			Spec:       corev1.PersistentVolumeClaimSpec{StorageClassName: named}, Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
+			Spec:       corev1.PersistentVolumeClaimSpec{StorageClassName: named},
+			Status:     corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
 		}
 		c := fake.NewClientBuilder().WithObjects(pod, pvc).Build()
 		got, err := ObserveJobState(t.Context(), c, c, job)

@@ -48,7 +48,8 @@ type RequeueIntervals struct {
 func (p RequeueIntervals) ControllerOptions(concurrency int) controller.Options {
 	return controller.Options{
 		MaxConcurrentReconciles: max(1, concurrency),
-		RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](p.InitialErrorBackoff, p.MaxErrorBackoff),
+		RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](p.InitialErrorBackoff,
+			p.MaxErrorBackoff),
 	}
 }
 
@@ -100,7 +101,8 @@ func PatchIfUIDMatches(ctx context.Context, c client.Client, o client.Object, pa
 	if err != nil {
 		return err
 	}
-	return c.Patch(ctx, o.DeepCopyObject().(client.Object), client.RawPatch(types.MergePatchType, body), client.FieldOwner(resources.FieldManager))
+	return c.Patch(ctx, o.DeepCopyObject().(client.Object), client.RawPatch(types.MergePatchType, body),
+		client.FieldOwner(resources.FieldManager))
 }
 
 // AnnotationPatch returns a merge patch that sets one annotation, or removes it if value is nil.

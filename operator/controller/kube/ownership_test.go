@@ -38,7 +38,8 @@ func appliedThenChanged(t *testing.T, change func(*appsv1.StatefulSet)) *appsv1.
 	}
 	live := &appsv1.StatefulSet{}
 	read := func() {
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(server.Live().(*unstructured.Unstructured).Object, live); err != nil {
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(server.Live().(*unstructured.Unstructured).Object,
+			live); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,23 +71,35 @@ func TestAnObjectDiffersWhenItOrAnOwnedFieldHasChanged(t *testing.T) {
 		{"nobody has touched it", nil, ""},
 		{"other replicas", func(s *appsv1.StatefulSet) { *s.Spec.Replicas = 3 }, ""},
 		{"another image", func(s *appsv1.StatefulSet) { container(s).Image = "image:2" }, "spec.template.spec.containers.0.image"},
-		{"another port", func(s *appsv1.StatefulSet) { container(s).Ports[0].ContainerPort = 9 }, "spec.template.spec.containers.0.ports.0"},
-		{"a port less", func(s *appsv1.StatefulSet) { container(s).Ports = container(s).Ports[1:] }, "spec.template.spec.containers.0.ports.0"},
+		{"another port", func(s *appsv1.StatefulSet) {
+			container(s).Ports[0].ContainerPort = 9
+		}, "spec.template.spec.containers.0.ports.0"},
+		{"a port less", func(s *appsv1.StatefulSet) {
+			container(s).Ports = container(s).Ports[1:]
+		}, "spec.template.spec.containers.0.ports.0"},
 		{"a port more", func(s *appsv1.StatefulSet) {
-			container(s).Ports = append([]corev1.ContainerPort{{Name: "a", ContainerPort: 1, Protocol: corev1.ProtocolTCP}}, container(s).Ports...)
+			container(s).Ports = append([]corev1.ContainerPort{{Name: "a", ContainerPort: 1, Protocol: corev1.ProtocolTCP}},
+				container(s).Ports...)
 		}, ""},
 		{"a variable more", func(s *appsv1.StatefulSet) {
 			container(s).Env = append(container(s).Env, corev1.EnvVar{Name: "X", Value: "1"})
 		}, ""},
 		{"a container before the operator's", func(s *appsv1.StatefulSet) {
-			s.Spec.Template.Spec.Containers = append([]corev1.Container{{Name: "sidecar", Image: "proxy:1"}}, s.Spec.Template.Spec.Containers...)
+			s.Spec.Template.Spec.Containers = append([]corev1.Container{{Name: "sidecar", Image: "proxy:1"}},
+				s.Spec.Template.Spec.Containers...)
 		}, ""},
-		{"another command", func(s *appsv1.StatefulSet) { container(s).Command = append(container(s).Command, "--x") }, "spec.template.spec.containers.0.command"},
+		{"another command", func(s *appsv1.StatefulSet) {
+			container(s).Command = append(container(s).Command, "--x")
+		}, "spec.template.spec.containers.0.command"},
 		{"limits, where none are wanted", func(s *appsv1.StatefulSet) {
-			container(s).Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: *s.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage()}
+			container(s).Resources.Limits = corev1.ResourceList{
+				corev1.ResourceMemory: *s.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage(),
+			}
 		}, ""},
 		{"a label more", func(s *appsv1.StatefulSet) { s.Labels["team"] = "a" }, ""},
-		{"a label less", func(s *appsv1.StatefulSet) { delete(s.Labels, "app.kubernetes.io/part-of") }, "metadata.labels.app.kubernetes.io/part-of"},
+		{"a label less", func(s *appsv1.StatefulSet) {
+			delete(s.Labels, "app.kubernetes.io/part-of")
+		}, "metadata.labels.app.kubernetes.io/part-of"},
 		{"no owner", func(s *appsv1.StatefulSet) { s.OwnerReferences = nil }, "metadata.ownerReferences"},
 	} {
 		live := appliedThenChanged(t, c.change)
@@ -119,7 +132,8 @@ func TestRevertedObjectIsAppliedWithBackoff(t *testing.T) {
 	if applied < maxAppliesBeforeBackoff || applied > 30 {
 		t.Errorf("applied %d times in an hour", applied)
 	}
-	if again, contest := c.NeedsApply(cluster, "set", desired, nil, now); again || !strings.HasPrefix(contest, "Another client keeps deleting set; ") {
+	if again, contest := c.NeedsApply(cluster, "set", desired, nil, now); again ||
+		!strings.HasPrefix(contest, "Another client keeps deleting set; ") {
 		t.Errorf("it is applied again: %v, without a word: %q", again, contest)
 	}
 	if again, _ := c.NeedsApply(cluster, "set", desiredStatefulSet("image:2"), nil, now); !again {

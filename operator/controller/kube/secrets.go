@@ -15,7 +15,9 @@ import (
 // GetClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist.
 // actualName is normally equal to name. If another cluster already uses name, actualName is a fallback name,
 // which stays in use even after the other cluster is deleted.
-func GetClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, actualName string, err error) {
+func GetClusterSecret(
+	ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string,
+) (s *corev1.Secret, actualName string, err error) {
 	first, err := GetOrNil(ctx, live, c, name, &corev1.Secret{})
 	if err != nil || first != nil && !belongsToOtherCluster(first, c) {
 		return first, name, err

@@ -43,7 +43,8 @@ func TestOrphanedSecretStillBelongsToItsCluster(t *testing.T) {
 func TestOrphanedSecretWithOverwrittenLabelIsReused(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "shop-db"}}
 	for _, name := range []string{
-		resources.CASecretName(c.Name), resources.RootPasswordSecretName(c.Name), resources.MemberTLSSecretName(c.Name), resources.ClientSecretName(c.Name),
+		resources.CASecretName(c.Name), resources.RootPasswordSecretName(c.Name),
+		resources.MemberTLSSecretName(c.Name), resources.ClientSecretName(c.Name),
 	} {
 		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: resources.CommonLabels("shop")}}
 		if belongsToOtherCluster(s, c) {

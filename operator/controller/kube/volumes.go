@@ -46,7 +46,9 @@ func ExplainMissingBackupData(ctx context.Context, live client.Reader, b *v1alph
 
 // ListNodeMetadata returns the metadata of the nodes that match a selector. known is false if the operator
 // may not list nodes.
-func ListNodeMetadata(ctx context.Context, live client.Reader, selector labels.Selector) (nodes []metav1.PartialObjectMetadata, known bool, err error) {
+func ListNodeMetadata(
+	ctx context.Context, live client.Reader, selector labels.Selector,
+) (nodes []metav1.PartialObjectMetadata, known bool, err error) {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("NodeList"))
 	switch err := live.List(ctx, list, client.MatchingLabelsSelector{Selector: selector}); {

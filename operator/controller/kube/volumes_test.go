@@ -31,7 +31,8 @@ func TestBackupIsLostWithItsPVC(t *testing.T) {
 		server := fake.NewClientBuilder()
 		if c.made != nil {
 			server.WithObjects(&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{
-				Namespace: "apps", Name: "backups", CreationTimestamp: *c.made, DeletionTimestamp: c.end, Finalizers: []string{"kubernetes.io/pvc-protection"},
+				Namespace: "apps", Name: "backups", CreationTimestamp: *c.made, DeletionTimestamp: c.end,
+				Finalizers: []string{"kubernetes.io/pvc-protection"},
 			}})
 		}
 		if why, err := ExplainMissingBackupData(t.Context(), server.Build(), b); err != nil || (why != "") != c.lost {

@@ -125,10 +125,12 @@ func (s *Store) readSource(ctx context.Context, secrets client.Reader) (member.R
 	tls, tlsErr := read("tlsSecretRef", s.Spec.TLSSecretRef, corev1.ServiceAccountRootCAKey, corev1.TLSCertKey)
 	user, userErr := read("credentialsSecretRef", s.Spec.CredentialsSecretRef, corev1.BasicAuthPasswordKey)
 	source := member.ReplicaSource{
-		Endpoints: s.Spec.Endpoints, Keyspace: s.Spec.Keyspace, CA: tls[corev1.ServiceAccountRootCAKey], Cert: tls[corev1.TLSCertKey], Key: tls[corev1.TLSPrivateKeyKey],
+		Endpoints: s.Spec.Endpoints, Keyspace: s.Spec.Keyspace, CA: tls[corev1.ServiceAccountRootCAKey],
+		Cert: tls[corev1.TLSCertKey], Key: tls[corev1.TLSPrivateKeyKey],
 	}
 	if user != nil {
-		source.Username, source.Password = cmp.Or(string(user[corev1.BasicAuthUsernameKey]), "root"), string(user[corev1.BasicAuthPasswordKey])
+		source.Username, source.Password =
+			cmp.Or(string(user[corev1.BasicAuthUsernameKey]), "root"), string(user[corev1.BasicAuthPasswordKey])
 	}
 	source.Tag = plan.Tag(string(s.Object.GetUID()), source, s.Spec.DiscardDataAtRevision)
 	return source, cmp.Or(tlsErr, userErr)
@@ -195,7 +197,8 @@ func (s *Store) Report() Report {
 		return Report{}
 	case r == nil:
 		return Report{Condition: kube.UnknownCondition(v1alpha1.ReasonReplicaStatusUnknown,
-			fmt.Sprint("cannot read the state of replication: ", cmp.Or(s.err, errors.New("the store is not available")))), BlocksReady: s.IsReadOnly()}
+			fmt.Sprint("cannot read the state of replication: ", cmp.Or(s.err, errors.New("the store is not available")))),
+			BlocksReady: s.IsReadOnly()}
 	case errors.As(s.err, &refused):
 		return stalled(v1alpha1.ReasonReplicaRejected, refused.Message)
 	case s.err != nil:
@@ -209,7 +212,10 @@ func (s *Store) Report() Report {
 	case r.HasSource && r.PromotionRequested:
 		return Report{Condition: kube.TrueCondition(v1alpha1.ReasonReplicaPromoting, r.Details), BlocksReady: true}
 	case r.HasSource && s.WantsPromotion():
-		return Report{Condition: kube.TrueCondition(v1alpha1.ReasonReplicaFollowing, r.Details+"; the promotion has not been requested yet"), BlocksReady: true}
+		return Report{
+			Condition:   kube.TrueCondition(v1alpha1.ReasonReplicaFollowing, r.Details+"; the promotion has not been requested yet"),
+			BlocksReady: true,
+		}
 	case r.HasSource:
 		return Report{Condition: kube.TrueCondition(v1alpha1.ReasonReplicaFollowing, r.Details)}
 	case r.Fenced:

@@ -31,7 +31,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedRestor
 	}
 	if err := r.executeAction(ctx, o, d); err != nil {
 		if !kube.IsStaleReadError(err) && !apierrors.IsAlreadyExists(err) {
-			r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed, string(d.Action), "%s: %v", d.Message, err)
+			r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed,
+				string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
@@ -61,7 +62,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedRestore, d re
 	case restore.DeletePVC:
 		return kube.DeleteIfUIDMatches(ctx, r.Client, o.firstMemberPVC)
 	case restore.ApproveQuorumRecovery:
-		return r.patchIfUIDMatches(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.QuorumRecoveryApprovalForRestore(o.restore)))
+		return r.patchIfUIDMatches(ctx, o.cluster,
+			kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.QuorumRecoveryApprovalForRestore(o.restore)))
 	case restore.RevokeRecoveryApproval:
 		return r.patchIfUIDMatches(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, nil))
 	case restore.RecordKeyspaceRestore:
@@ -89,7 +91,9 @@ const annotationImage = "metastore.io/image"
 
 // newJobBuilder returns the builder for a restore's Jobs.
 func (r *Reconciler) newJobBuilder(o *observedRestore) resources.RestoreJobBuilder {
-	return resources.RestoreJobBuilder{Builder: r.newResourceBuilder(o), Restore: o.restore, DeadlineSeconds: int64(r.Timeouts.JobTimeout.Seconds())}
+	return resources.RestoreJobBuilder{
+		Builder: r.newResourceBuilder(o), Restore: o.restore, DeadlineSeconds: int64(r.Timeouts.JobTimeout.Seconds()),
+	}
 }
 
 func (r *Reconciler) newResourceBuilder(o *observedRestore) resources.Builder {
@@ -112,7 +116,8 @@ func (r *Reconciler) memberImage(c *v1alpha1.MetaStoreCluster) string {
 //     than the default image, the cluster's image is used after all, because the default image may be unable
 //     to read its backups.
 func (r *Reconciler) jobImage(o *observedRestore, t restore.JobKind) string {
-	if s := &o.cluster.Status; t == restore.LoadKeyspaceJob && s.Image != "" && resources.ImageWithMinVersion(r.DefaultServerImage, s.Version) != r.DefaultServerImage {
+	if s := &o.cluster.Status; t == restore.LoadKeyspaceJob && s.Image != "" &&
+		resources.ImageWithMinVersion(r.DefaultServerImage, s.Version) != r.DefaultServerImage {
 		return s.Image
 	}
 	if t == restore.LoadKeyspaceJob || t == restore.RollbackJob && o.restore.Spec.Mode == v1alpha1.RestoreNewCluster {
@@ -135,7 +140,10 @@ func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task rest
 			metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationRecoveryWindowEnd, o.recoveryWindowEnd.UTC().Format(time.RFC3339))
 		}
 	case restore.RestoreVolumeJob:
-		job = jobs.RestoreVolumeJob(name, o.sourcePinnedToVerifiedTime(r.jobImage(o, task)), resources.RestoreVolumeOptions{ClusterToken: o.plannerState.ProgressMarker.ClusterToken, UsesPeerTLS: specEnablesPeerTLS(o.cluster), RevisionBump: max(o.plannerState.RevisionBump, o.plannerState.ProgressMarker.RevisionBump)})
+		job = jobs.RestoreVolumeJob(name, o.sourcePinnedToVerifiedTime(r.jobImage(o, task)), resources.RestoreVolumeOptions{
+			ClusterToken: o.plannerState.ProgressMarker.ClusterToken, UsesPeerTLS: specEnablesPeerTLS(o.cluster),
+			RevisionBump: max(o.plannerState.RevisionBump, o.plannerState.ProgressMarker.RevisionBump),
+		})
 	case restore.RollbackJob:
 		job = jobs.UndoRestoreJob(name)
 		job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, task)
@@ -182,7 +190,8 @@ func (r *Reconciler) podRejectedForLowResources(ctx context.Context, o *observed
 // cache, which may be stale.
 func (r *Reconciler) checkNoMemberPodExists(ctx context.Context, o *observedRestore) error {
 	list := &corev1.PodList{}
-	err := r.APIReader.List(ctx, list, client.InNamespace(o.restore.Namespace), client.MatchingLabels(resources.SelectorLabels(o.restore.Spec.ClusterName)))
+	err := r.APIReader.List(ctx, list, client.InNamespace(o.restore.Namespace),
+		client.MatchingLabels(resources.SelectorLabels(o.restore.Spec.ClusterName)))
 	switch {
 	case err != nil:
 		return fmt.Errorf("list the members' pods: %w", err)
@@ -218,8 +227,9 @@ func newPreRestoreBackup(o *observedRestore) *v1alpha1.MetaStoreBackup {
 // first member's PVC.
 func (o *observedRestore) initialProgressMarker(d restore.Decision) restore.ProgressMarker {
 	m := restore.ProgressMarker{
-		RestoreName: o.restore.Name, RestoreUID: string(o.restore.UID), RevisionBump: d.RevisionBump, ImageSupportingTimeAndRevisionTarget: o.imageSupportingTimeAndRevision,
-		ClusterToken: cluster.RestoredClusterToken(o.cluster, o.restore),
+		RestoreName: o.restore.Name, RestoreUID: string(o.restore.UID), RevisionBump: d.RevisionBump,
+		ImageSupportingTimeAndRevisionTarget: o.imageSupportingTimeAndRevision,
+		ClusterToken:                         cluster.RestoredClusterToken(o.cluster, o.restore),
 	}
 	if o.restore.Spec.Mode == v1alpha1.RestoreInPlace {
 		m.PreRestoreRevision = o.cluster.Status.Revision
@@ -234,7 +244,8 @@ func (r *Reconciler) createFirstMemberPVC(ctx context.Context, o *observedRestor
 	if err != nil {
 		return fmt.Errorf("encode the restore marker: %w", err)
 	}
-	return r.Client.Create(ctx, r.newResourceBuilder(o).FirstMemberPVC(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
+	return r.Client.Create(ctx, r.newResourceBuilder(o).FirstMemberPVC(map[string]string{plan.AnnotationRestore: string(text)}),
+		client.FieldOwner(resources.FieldManager))
 }
 
 func (r *Reconciler) writeProgressAnnotation(ctx context.Context, o *observedRestore, d restore.Decision) error {
@@ -275,7 +286,8 @@ func (r *Reconciler) removeProgressAnnotation(ctx context.Context, o *observedRe
 	annotations := map[string]any{plan.AnnotationRestore: nil}
 	if o.plannerState.ProgressMarker.RollbackCause == nil {
 		annotations[resources.AnnotationClusterToken] = o.plannerState.ProgressMarker.ClusterToken
-		cluster.AnnotateCompletedRequests(annotations, append(cluster.CompletedRequestIDs(o.memberPVCs...), cluster.RestoreRequestID(o.restore)))
+		cluster.AnnotateCompletedRequests(annotations,
+			append(cluster.CompletedRequestIDs(o.memberPVCs...), cluster.RestoreRequestID(o.restore)))
 	}
 	return r.patchIfUIDMatches(ctx, o.firstMemberPVC, map[string]any{"metadata": map[string]any{
 		"annotations": annotations, "resourceVersion": o.firstMemberPVC.ResourceVersion,

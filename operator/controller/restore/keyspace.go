@@ -27,11 +27,15 @@ var notReadyReasonsAllowingRestore = []string{v1alpha1.ReasonAwaitingRestore, v1
 // spec.mode is Keyspace.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (err error) {
 	s := &o.restore.Spec
-	if o.keyspace, err = kube.GetOrNil(ctx, r.APIReader, o.restore, s.KeyspaceName, &v1alpha1.MetaStoreKeyspace{}); err != nil || o.keyspace == nil {
+	if o.keyspace, err = kube.GetOrNil(ctx, r.APIReader, o.restore, s.KeyspaceName, &v1alpha1.MetaStoreKeyspace{}); err != nil ||
+		o.keyspace == nil {
 		return err
 	}
 	k := o.keyspace
-	f := &restore.KeyspaceState{BootstrapsFromRestore: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, ReadyMessage: "it has not reported a status yet"}
+	f := &restore.KeyspaceState{
+		BootstrapsFromRestore: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name,
+		Deleting:              k.DeletionTimestamp != nil, ReadyMessage: "it has not reported a status yet",
+	}
 	o.plannerState.Keyspace, o.plannerState.KeyspaceNameConfirmed = f, s.ConfirmKeyspaceName != ""
 	f.RestoreRecorded = slices.Contains(cluster.CompletedRequestIDs(k), cluster.RestoreRequestID(o.restore))
 	o.plannerState.AlreadyExecuted = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsKeyspaceBootstrapped(k)
@@ -103,7 +107,9 @@ func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedResto
 	for _, pvc := range o.memberPVCs {
 		annotations := map[string]any{}
 		cluster.RecordKeyspaceRestored(annotations, o.restore, o.memberPVCs)
-		if err := r.patchIfUIDMatches(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion}}); err != nil {
+		if err := r.patchIfUIDMatches(ctx, pvc, map[string]any{
+			"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion},
+		}); err != nil {
 			return err
 		}
 	}
@@ -114,5 +120,6 @@ func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedResto
 	if o.keyspace.Spec.Bootstrap != nil {
 		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspace)
 	}
-	return r.patchIfUIDMatches(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})
+	return r.patchIfUIDMatches(ctx, o.keyspace,
+		map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})
 }

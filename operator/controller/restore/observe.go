@@ -71,8 +71,9 @@ func (r *Reconciler) observe(ctx context.Context, object *v1alpha1.MetaStoreRest
 	o := &observedRestore{restore: object, recoveryPoint: object.Status.RestoredUntil, jobsByKind: map[restore.JobKind]*batchv1.Job{}}
 	s := &object.Spec
 	o.plannerState = restore.State{
-		Now: r.Now(), Timeouts: r.Timeouts, Name: object.Name, Mode: s.Mode, DeleteOldDataCommand: resources.ManualFinishRestoreCommand(object),
-		Deleting: object.DeletionTimestamp != nil, HasFinalizer: hasFinalizer(object), Finished: kube.RestoreFinished(object),
+		Now: r.Now(), Timeouts: r.Timeouts, Name: object.Name, Mode: s.Mode,
+		DeleteOldDataCommand: resources.ManualFinishRestoreCommand(object),
+		Deleting:             object.DeletionTimestamp != nil, HasFinalizer: hasFinalizer(object), Finished: kube.RestoreFinished(object),
 		RevisionBump: ptr.Deref(s.RevisionBump, v1alpha1.DefaultRevisionBump), PreRestoreBackupRequested: s.PreRestoreBackup != nil,
 		JobsByKind: map[restore.JobKind]restore.JobState{},
 	}
@@ -80,9 +81,14 @@ func (r *Reconciler) observe(ctx context.Context, object *v1alpha1.MetaStoreRest
 		last := object.Status.Steps[n-1]
 		o.plannerState.CurrentStep, o.plannerState.StepStartedAt = last.Name, last.StartedAt.Time
 	}
-	observers := []func(context.Context, *observedRestore) error{r.observePVCs, r.observeCluster, r.observeFirstMemberPVC, r.observeBackupSource, r.observeJobs, r.observePreRestoreBackup, r.observeKeyspaceRevisions}
+	observers := []func(context.Context, *observedRestore) error{
+		r.observePVCs, r.observeCluster, r.observeFirstMemberPVC, r.observeBackupSource, r.observeJobs,
+		r.observePreRestoreBackup, r.observeKeyspaceRevisions,
+	}
 	if s.Mode == v1alpha1.RestoreKeyspace {
-		observers = []func(context.Context, *observedRestore) error{r.observeKeyspace, r.observeBackupSource, r.observeJobs, r.observeKeyspaceRestoreRecord}
+		observers = []func(context.Context, *observedRestore) error{
+			r.observeKeyspace, r.observeBackupSource, r.observeJobs, r.observeKeyspaceRestoreRecord,
+		}
 	}
 	for _, observer := range observers {
 		if err := observer(ctx, o); err != nil {
@@ -93,15 +99,18 @@ func (r *Reconciler) observe(ctx context.Context, object *v1alpha1.MetaStoreRest
 }
 
 func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (err error) {
-	if o.cluster, err = kube.GetOrNil(ctx, r.APIReader, o.restore, o.restore.Spec.ClusterName, &v1alpha1.MetaStoreCluster{}); err != nil || o.cluster == nil {
+	if o.cluster, err = kube.GetOrNil(ctx, r.APIReader, o.restore, o.restore.Spec.ClusterName,
+		&v1alpha1.MetaStoreCluster{}); err != nil || o.cluster == nil {
 		return err
 	}
 	c := o.cluster
 	requests := cluster.CompletedRequestIDs(o.memberPVCs...)
 	f := &restore.ClusterState{
-		HasServedClients: c.Status.ClusterID != "", Paused: c.Spec.Paused, Hibernated: c.Spec.Hibernated, Deleting: c.DeletionTimestamp != nil,
+		HasServedClients: c.Status.ClusterID != "", Paused: c.Spec.Paused, Hibernated: c.Spec.Hibernated,
+		Deleting:  c.DeletionTimestamp != nil,
 		Available: meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable), Revision: c.Status.Revision,
-		QuorumRecoveryApproved: cluster.IsQuorumRecoveryApproved(c, requests), NextRecoveryApprovalValue: cluster.UnusedQuorumRecoveryApproval(c, requests), ReadyMessage: "it has not reported a status yet",
+		QuorumRecoveryApproved:    cluster.IsQuorumRecoveryApproved(c, requests),
+		NextRecoveryApprovalValue: cluster.UnusedQuorumRecoveryApproval(c, requests), ReadyMessage: "it has not reported a status yet",
 	}
 	if b := c.Spec.Bootstrap; b != nil {
 		f.BootstrapRestoreName = b.Restore
@@ -112,14 +121,16 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 	if users := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAuthReady); users != nil {
 		f.PasswordRejected = users.Reason == v1alpha1.ReasonCredentialsRefused
 	}
-	if valid := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionConfigValid); valid != nil && valid.Status == metav1.ConditionFalse {
+	if valid := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionConfigValid); valid != nil &&
+		valid.Status == metav1.ConditionFalse {
 		f.SpecError = valid.Message
 	}
 	if available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable); available != nil {
 		f.DataLost = available.Reason == v1alpha1.ReasonDataLost
 	}
 	replicating := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionReplicating)
-	f.IsReplicating = c.Spec.ReplicaOf != nil || replicating != nil && replicating.Status != metav1.ConditionUnknown && replicating.Reason != v1alpha1.ReasonReplicaPromoted
+	f.IsReplicating = c.Spec.ReplicaOf != nil ||
+		replicating != nil && replicating.Status != metav1.ConditionUnknown && replicating.Reason != v1alpha1.ReasonReplicaPromoted
 	o.plannerState.Cluster = f
 	f.RecreatedOnExistingPVCs = !f.HasServedClients && o.clusterIDFromPVCs() != ""
 	f.PVCsTerminating = slices.ContainsFunc(o.memberPVCs, func(pvc *corev1.PersistentVolumeClaim) bool {
@@ -172,10 +183,12 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 	if o.restore.Spec.Mode == v1alpha1.RestoreForceNewCluster {
 		return nil
 	}
-	if o.firstMemberPVC, err = kube.GetOrNil(ctx, r.APIReader, o.restore, resources.PVCName(o.restore.Spec.ClusterName, cluster.FirstMemberOrdinal), &corev1.PersistentVolumeClaim{}); err != nil {
+	if o.firstMemberPVC, err = kube.GetOrNil(ctx, r.APIReader, o.restore,
+		resources.PVCName(o.restore.Spec.ClusterName, cluster.FirstMemberOrdinal), &corev1.PersistentVolumeClaim{}); err != nil {
 		return err
 	}
-	o.plannerState.FirstMemberPVCExists, o.plannerState.FirstMemberPVCTerminating = o.firstMemberPVC != nil, o.firstMemberPVC != nil && o.firstMemberPVC.DeletionTimestamp != nil
+	o.plannerState.FirstMemberPVCExists, o.plannerState.FirstMemberPVCTerminating =
+		o.firstMemberPVC != nil, o.firstMemberPVC != nil && o.firstMemberPVC.DeletionTimestamp != nil
 	switch m := cluster.ParseRestoreProgressAnnotation(o.firstMemberPVC); {
 	case m == nil:
 	case m.RestoreUID == string(o.restore.UID):
@@ -208,7 +221,8 @@ func (r *Reconciler) observeFirstMemberPod(ctx context.Context, o *observedResto
 	if pod == nil || err != nil {
 		return err
 	}
-	o.plannerState.Cluster.FirstMemberStartedAt, o.plannerState.Cluster.FirstMemberHasServedClients = sandboxReadyTime(pod), podWasEverReady(pod)
+	o.plannerState.Cluster.FirstMemberStartedAt, o.plannerState.Cluster.FirstMemberHasServedClients =
+		sandboxReadyTime(pod), podWasEverReady(pod)
 	return nil
 }
 
@@ -247,7 +261,9 @@ func (r *Reconciler) observePreRestoreBackup(ctx context.Context, o *observedRes
 	if err != nil || b == nil {
 		return err
 	}
-	o.plannerState.PreRestoreBackup = &restore.PreRestoreBackupState{Complete: meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)}
+	o.plannerState.PreRestoreBackup = &restore.PreRestoreBackupState{
+		Complete: meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete),
+	}
 	if c := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); c != nil && c.Status == "True" {
 		o.plannerState.PreRestoreBackup.Failure = &restore.Failure{Reason: c.Reason, Message: c.Message}
 	}
@@ -285,7 +301,9 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observedRestore) error 
 
 // observeJobState returns the state of a restore Job. The Job is done only when its pods have terminated,
 // because a failing Job may have a pod that is still writing.
-func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, task restore.JobKind, job *batchv1.Job) (restore.JobState, error) {
+func (r *Reconciler) observeJobState(
+	ctx context.Context, o *observedRestore, task restore.JobKind, job *batchv1.Job,
+) (restore.JobState, error) {
 	f := restore.JobState{Terminating: job.DeletionTimestamp != nil}
 	observed, err := kube.ObserveJobState(ctx, r.APIReader, r.APIReader, job)
 	if err != nil {
@@ -309,7 +327,10 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 	case result == nil && task == restore.LoadKeyspaceJob && terminal.Type == batchv1.JobComplete:
 		return f, nil // the Job's pod and its result are gone, but the Job completed, so the keyspace was restored
 	case result == nil:
-		f.Failure = &restore.Failure{Reason: terminal.Reason, Message: fmt.Sprintf("Job %s finished without a result: %s %s", job.Name, terminal.Message, observed.PodProblem)}
+		f.Failure = &restore.Failure{
+			Reason:  terminal.Reason,
+			Message: fmt.Sprintf("Job %s finished without a result: %s %s", job.Name, terminal.Message, observed.PodProblem),
+		}
 		return f, nil
 	case !result.Succeeded:
 		f.Failure = &restore.Failure{Reason: result.Reason, Message: result.Message}
@@ -340,7 +361,10 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 			o.manifest = result.Manifest
 		}
 		if result.Manifest.Encryption != "" && o.backupSource.Encryption == nil && f.Failure == nil {
-			f.Failure = &restore.Failure{Reason: v1alpha1.ReasonCommandWrongKey, Message: "The backup is encrypted; set spec.encryption to the Secret with its age identity"}
+			f.Failure = &restore.Failure{
+				Reason:  v1alpha1.ReasonCommandWrongKey,
+				Message: "The backup is encrypted; set spec.encryption to the Secret with its age identity",
+			}
 		}
 	}
 	return f, nil

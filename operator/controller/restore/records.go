@@ -40,19 +40,23 @@ func keyspaceNameForRestoreRecord(r *v1alpha1.MetaStoreRestore) string {
 
 // clusterHasRestoreRecord reports whether the cluster's own data records that the restore was already
 // applied.
-func (r *Reconciler) clusterHasRestoreRecord(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
+func (r *Reconciler) clusterHasRestoreRecord(
+	ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore,
+) (bool, error) {
 	conn, err := r.ResolveMemberConnection(ctx, c)
 	if err != nil {
 		return false, err
 	}
-	return r.NewRestoreRecordsClient(conn.Credentials).IsRestoreRecorded(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
+	return r.NewRestoreRecordsClient(conn.Credentials).
+		IsRestoreRecorded(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
 // observeKeyspaceRestoreRecord asks the members whether a keyspace restore that is about to start was already
 // applied. If they do not respond, the restore waits.
 func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observedRestore) error {
 	w, k := &o.plannerState, o.plannerState.Keyspace
-	if _, begun := w.JobsByKind[restore.LoadKeyspaceJob]; begun || w.Finished || w.AlreadyExecuted || k == nil || k.BootstrapsFromRestore || !k.AcceptsConnections {
+	if _, begun := w.JobsByKind[restore.LoadKeyspaceJob]; begun || w.Finished || w.AlreadyExecuted || k == nil ||
+		k.BootstrapsFromRestore || !k.AcceptsConnections {
 		return nil
 	}
 	c := &v1alpha1.MetaStoreCluster{}
@@ -73,7 +77,8 @@ func (r *Reconciler) ensureRestoreRecordedAsApplied(ctx context.Context, object 
 	if !shouldRecordRestoreInCluster(object) {
 		return ctrl.Result{}, nil
 	}
-	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Reason != v1alpha1.ReasonRestoreAlreadyExecuted {
+	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil &&
+		failed.Reason != v1alpha1.ReasonRestoreAlreadyExecuted {
 		return ctrl.Result{}, nil
 	}
 	c, err := r.getTargetClusterIfKeyspacesEnabled(ctx, object)
@@ -116,7 +121,8 @@ func (r *Reconciler) writeRestoreRecord(ctx context.Context, c *v1alpha1.MetaSto
 	if err != nil {
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", c.Name, err)
 	}
-	return r.NewRestoreRecordsClient(conn.Credentials).RecordRestore(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
+	return r.NewRestoreRecordsClient(conn.Credentials).
+		RecordRestore(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
 // shouldRecordRestoreInCluster reports whether restores of this spec.mode write a record into the cluster's data,
@@ -128,7 +134,9 @@ func shouldRecordRestoreInCluster(r *v1alpha1.MetaStoreRestore) bool {
 // getTargetClusterIfKeyspacesEnabled returns the cluster that a restore targets if it has keyspaces enabled, and
 // otherwise nil. It reads the cluster from the cache, because every finished restore calls it repeatedly
 // while the cluster is unavailable.
-func (r *Reconciler) getTargetClusterIfKeyspacesEnabled(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
+func (r *Reconciler) getTargetClusterIfKeyspacesEnabled(
+	ctx context.Context, object *v1alpha1.MetaStoreRestore,
+) (*v1alpha1.MetaStoreCluster, error) {
 	key := client.ObjectKey{Namespace: object.Namespace, Name: object.Spec.ClusterName}
 	if object.Spec.Mode == v1alpha1.RestoreKeyspace {
 		k, err := kube.GetOrNil(ctx, r.APIReader, object, object.Spec.KeyspaceName, &v1alpha1.MetaStoreKeyspace{})

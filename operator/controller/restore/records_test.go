@@ -37,9 +37,11 @@ func TestRecordWaitsForTheClusterWithoutAPIRequests(t *testing.T) {
 				return c.Get(ctx, key, o, opts...)
 			},
 		})}
-		result, err := r.ensureRestoreRecordedAsApplied(t.Context(), &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreInPlace, ClusterName: "x"}})
+		result, err := r.ensureRestoreRecordedAsApplied(t.Context(),
+			&v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreInPlace, ClusterName: "x"}})
 		if err != nil || result.RequeueAfter != want || requests != 0 {
-			t.Errorf("hibernated %t: got %d API requests, a retry after %s and error %v; want only a retry after %s", hibernated, requests, result.RequeueAfter, err, want)
+			t.Errorf("hibernated %t: got %d API requests, a retry after %s and error %v; want only a retry after %s",
+				hibernated, requests, result.RequeueAfter, err, want)
 		}
 	}
 }

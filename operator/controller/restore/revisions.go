@@ -19,7 +19,8 @@ import (
 // that would lower the revision, cannot detect a repeat after the larger bump.
 func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observedRestore) error {
 	w := &o.plannerState
-	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.ProgressMarker != nil || !w.JobsByKind[restore.VerifyBackupJob].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {
+	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.ProgressMarker != nil ||
+		!w.JobsByKind[restore.VerifyBackupJob].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {
 		return nil
 	}
 	highest, err := r.QueryHighestKeyspaceRevision(ctx, o.cluster)

@@ -54,16 +54,21 @@ func (r *Reconciler) resolveBackupRef(ctx context.Context, o *observedRestore, n
 	case err != nil:
 		return err
 	case b == nil:
-		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreBackupMissing, Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name)}
+		o.plannerState.MissingObject = &restore.Failure{
+			Reason: v1alpha1.ReasonRestoreBackupMissing, Message: fmt.Sprintf("MetaStoreBackup %s does not exist", name),
+		}
 		return nil
 	}
 	if c := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); c != nil && c.Status == "True" {
-		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreBackupFailed, Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
-			"restore from another backup", name)}
+		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreBackupFailed,
+			Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
+				"restore from another backup", name)}
 		return nil
 	}
 	if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) {
-		o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreBackupIncomplete, Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
+		o.plannerState.MissingObject = &restore.Failure{
+			Reason: v1alpha1.ReasonRestoreBackupIncomplete, Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name),
+		}
 		return nil
 	}
 	o.setBackupSource(resources.BackupArtifactPath(b), &b.Spec)
@@ -84,7 +89,8 @@ func (r *Reconciler) resolveScheduleRef(ctx context.Context, o *observedRestore,
 	default:
 		o.setBackupSource(resources.ArchivePath(s), &s.Spec.Template.Spec)
 		o.backupSource.RecoveryTarget = cmp.Or(o.backupSource.RecoveryTarget, &v1alpha1.RestoreUntil{Time: v1alpha1.UntilLatest})
-		if c := s.Status.Changes; c != nil && c.Location == resources.ArchiveURL(s) && o.backupSource.RecoveryTarget.Time == v1alpha1.UntilLatest {
+		if c := s.Status.Changes; c != nil && c.Location == resources.ArchiveURL(s) &&
+			o.backupSource.RecoveryTarget.Time == v1alpha1.UntilLatest {
 			o.recoveryWindowEnd = c.Until
 		}
 	}
@@ -125,7 +131,8 @@ func (o *observedRestore) setBackupSource(artifact string, spec *v1alpha1.MetaSt
 // revision.
 func (o *observedRestore) sourcePinnedToVerifiedTime(image string) resources.RestoreSource {
 	s := o.backupSource
-	if s.RecoveryTarget != nil && o.recoveryPoint != nil && (s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.ImageSupportingTimeAndRevisionTarget == image) {
+	if s.RecoveryTarget != nil && o.recoveryPoint != nil &&
+		(s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.ImageSupportingTimeAndRevisionTarget == image) {
 		s.RecoveryTarget = s.RecoveryTarget.DeepCopy()
 		s.RecoveryTarget.Time = o.recoveryPoint.Time.UTC().Format(time.RFC3339Nano)
 	}
@@ -141,10 +148,15 @@ func (r *Reconciler) checkJobInputsExist(ctx context.Context, o *observedRestore
 			return err
 		}
 		if pvc == nil {
-			o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreSourcePVCMissing, Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
+			o.plannerState.MissingObject = &restore.Failure{
+				Reason:  v1alpha1.ReasonRestoreSourcePVCMissing,
+				Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName),
+			}
 			return nil
 		}
-		o.backupSource.IsVolumeReadOnly = !slices.ContainsFunc(pvc.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool { return m != corev1.ReadOnlyMany })
+		o.backupSource.IsVolumeReadOnly = !slices.ContainsFunc(pvc.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool {
+			return m != corev1.ReadOnlyMany
+		})
 		if err := r.checkVolumesMountableOnSameNode(ctx, o, pvc); err != nil || o.plannerState.MissingObject != nil {
 			return err
 		}
@@ -152,7 +164,9 @@ func (r *Reconciler) checkJobInputsExist(ctx context.Context, o *observedRestore
 	var needs []requiredSecret
 	if s := o.backupSource.Destination.ObjectStore; s != nil {
 		if s.CredentialsSecretRef != nil {
-			needs = append(needs, requiredSecret{s.CredentialsSecretRef.Name, []string{v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey}})
+			needs = append(needs, requiredSecret{
+				s.CredentialsSecretRef.Name, []string{v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey},
+			})
 		}
 		if s.CASecretRef != nil {
 			needs = append(needs, requiredSecret{s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA}})
@@ -187,7 +201,10 @@ func (r *Reconciler) checkSecretKeys(ctx context.Context, o *observedRestore, ne
 	}
 	for _, key := range need.requiredKeys {
 		if s == nil || len(s.Data[key]) == 0 {
-			o.plannerState.MissingObject = &restore.Failure{Reason: v1alpha1.ReasonRestoreSecretMissing, Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
+			o.plannerState.MissingObject = &restore.Failure{
+				Reason:  v1alpha1.ReasonRestoreSecretMissing,
+				Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key),
+			}
 			if key == v1alpha1.EncryptionKeyRecipients {
 				o.plannerState.MissingObject.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
 			}

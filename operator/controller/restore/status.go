@@ -82,7 +82,8 @@ func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d re
 	if actErr != nil {
 		reason, message = v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
-	stalled := d.Outcome == restore.OutcomeFailed || d.IsWaitOverdue(o.plannerState.Now) || apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
+	stalled := d.Outcome == restore.OutcomeFailed || d.IsWaitOverdue(o.plannerState.Now) ||
+		apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	ready := kube.FalseCondition(reason, message)
 	if d.Outcome == restore.OutcomeComplete {
 		ready = kube.TrueCondition(reason, message)
@@ -106,7 +107,8 @@ func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d re
 // emitStatusEvents emits an event when a restore completes, and a Warning event when it becomes stalled.
 func (r *Reconciler) emitStatusEvents(o *observedRestore, updated *v1alpha1.MetaStoreRestore) {
 	ready := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	before, after := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
+	before, after := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled),
+		meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
 	switch {
 	case after != nil && (before == nil || before.Reason != after.Reason):
 		r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)

@@ -29,7 +29,9 @@ type archiveStatusReport struct {
 // newArchiveStatusReport computes status.changes from the archiver's health and progress. progress is nil if
 // the archiver has not responded. The status then keeps its previous values, unless the archive's location
 // has changed.
-func newArchiveStatusReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth, progress *backup.ArchiverProgress) archiveStatusReport {
+func newArchiveStatusReport(
+	s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth, progress *backup.ArchiverProgress,
+) archiveStatusReport {
 	if v.State == backup.ArchiveOff {
 		return archiveStatusReport{}
 	}
@@ -67,7 +69,8 @@ func (r *Reconciler) emitArchiveEvents(s, updated *v1alpha1.MetaStoreBackupSched
 	before, after := s.Status.Changes, updated.Status.Changes
 	if after != nil && after.LastGap != nil && (before == nil || !after.LastGap.Equal(before.LastGap)) {
 		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, "ChangesGap", v1alpha1.ConditionChangesCurrent,
-			"The change archive has a gap before %s, and points in the gap cannot be restored; taking an immediate backup", after.LastGap.UTC().Format(time.RFC3339))
+			"The change archive has a gap before %s, and points in the gap cannot be restored; taking an immediate backup",
+			after.LastGap.UTC().Format(time.RFC3339))
 	}
 	if before != nil && (after == nil || after.Location != before.Location) {
 		r.emitArchiveRetainedEvent(s)
@@ -85,5 +88,6 @@ func (r *Reconciler) onScheduleDeleted(_ context.Context, e event.DeleteEvent, _
 
 func (r *Reconciler) emitArchiveRetainedEvent(s *v1alpha1.MetaStoreBackupSchedule) {
 	r.EventRecorder.Eventf(s, nil, corev1.EventTypeNormal, "ArchiveLeft", string(backup.StopArchiver),
-		"The change archive remains in %s; restore from it with source.artifact, or delete it with metastore backup delete", s.Status.Changes.Location)
+		"The change archive remains in %s; restore from it with source.artifact, or delete it with metastore backup delete",
+		s.Status.Changes.Location)
 }

@@ -77,7 +77,11 @@ func (r *Reconciler) archiverPollInterval(action backup.ArchiverAction, v backup
 }
 
 func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (*observedArchiver, error) {
-	a := &observedArchiver{plannerState: backup.ArchiverState{ArchivingEnabled: s.Spec.Changes != nil, ScheduleSuspended: s.Spec.Suspend, ArchiveRecordedInStatus: s.Status.Changes != nil}}
+	a := &observedArchiver{
+		plannerState: backup.ArchiverState{
+			ArchivingEnabled: s.Spec.Changes != nil, ScheduleSuspended: s.Spec.Suspend, ArchiveRecordedInStatus: s.Status.Changes != nil,
+		},
+	}
 	w := &a.plannerState
 	d, err := kube.GetOrNil(ctx, r.APIReader, s, resources.ArchiverDeploymentName(s.Name), &appsv1.Deployment{})
 	if err != nil {
@@ -101,14 +105,17 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	}
 	if a.desiredDeployment != nil {
 		var conflict string
-		if w.DeploymentNeedsApply, conflict = r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(s), a.desiredDeployment.Name, a.desiredDeployment, a.liveDeployment, r.Now()); conflict != "" {
+		if w.DeploymentNeedsApply, conflict = r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(s),
+			a.desiredDeployment.Name, a.desiredDeployment, a.liveDeployment, r.Now()); conflict != "" {
 			w.WaitReason = &backup.WaitReason{Reason: v1alpha1.ReasonArchiverContested, Message: conflict}
 		}
 	}
 	// Someone has paused the Deployment's rollout, so the archiver pod still runs with an outdated pod
 	// template.
 	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas {
-		w.OutputConfigOutdated, w.WaitReason = true, &backup.WaitReason{Reason: v1alpha1.ReasonArchiverRolloutPaused, Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
+		w.OutputConfigOutdated, w.WaitReason = true, &backup.WaitReason{
+			Reason: v1alpha1.ReasonArchiverRolloutPaused, Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name),
+		}
 	}
 	if w.DeploymentExists {
 		err = r.observeArchiverProgress(ctx, s, a)
@@ -131,7 +138,9 @@ func deploymentBelongsToSchedule(d *appsv1.Deployment, s *v1alpha1.MetaStoreBack
 // needs, and builds its desired Deployment.
 func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver) (err error) {
 	w, spec := &a.plannerState, &s.Spec.Template.Spec
-	search := inputs.BackupPodInputsRequest{CachedReader: r.Client, APIReader: r.APIReader, Owner: s, Spec: spec, SpecFieldPath: "spec.template.spec", ForArchiver: true}
+	search := inputs.BackupPodInputsRequest{
+		CachedReader: r.Client, APIReader: r.APIReader, Owner: s, Spec: spec, SpecFieldPath: "spec.template.spec", ForArchiver: true,
+	}
 	if spec.KeyspaceRef == nil {
 		if search.Cluster, err = kube.GetOrNil(ctx, r.Client, s, spec.ClusterRef.Name, &v1alpha1.MetaStoreCluster{}); err != nil {
 			return err
@@ -142,22 +151,28 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 		return err
 	}
 	w.WaitReason, w.DestinationPVCMissing = found.WaitReason, found.PVCNeedsCreation
-	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s, AgeRecipientsHash: found.AgeRecipientsHash}.WritesSameArchiveAs(a.liveDeployment)
+	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{
+		Schedule: s, AgeRecipientsHash: found.AgeRecipientsHash,
+	}.WritesSameArchiveAs(a.liveDeployment)
 	w.MustStopArchiver = w.WaitReason != nil && slices.Contains(archiverStopReasons, w.WaitReason.Reason)
 	if pvc := found.DestinationPVC; pvc != nil && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
 		w.MustStopArchiver, w.WaitReason = true, &backup.WaitReason{Reason: v1alpha1.ReasonArchiverPVCExclusive, Message: fmt.Sprintf(
-			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not share it with the archiver pod; use another PVC", pvc.Name)}
+			"PersistentVolumeClaim %s is ReadWriteOncePod, "+
+				"so backups and restores could not share it with the archiver pod; use another PVC", pvc.Name)}
 	}
 	w.ClusterHibernated = r.isSourceClusterHibernated(ctx, s, search.Cluster, found)
-	if clusterKey := sourceClusterKey(s, found.Keyspace); clusterKey.Namespace == s.Namespace && resources.IsSingleNodePVC(found.DestinationPVC) {
+	if clusterKey := sourceClusterKey(s, found.Keyspace); clusterKey.Namespace == s.Namespace &&
+		resources.IsSingleNodePVC(found.DestinationPVC) {
 		if w.ActiveRestoreName, err = r.activeInPlaceRestoreName(ctx, clusterKey); err != nil {
 			return err
 		}
 	}
 	if w.WaitReason == nil {
 		a.desiredDeployment = kube.WithContentHashAnnotation(resources.ArchiverBuilder{
-			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.DefaultServerImage), UIDPolicy: r.UIDPolicy,
-			NodeArchitectures: resources.JobNodeArchitectures(search.Cluster, r.ImageArchitectures), MemberConnection: found.MemberConnection, DestinationPVC: found.DestinationPVC, SecretsHash: found.SecretsHash,
+			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.DefaultServerImage),
+			UIDPolicy:         r.UIDPolicy,
+			NodeArchitectures: resources.JobNodeArchitectures(search.Cluster, r.ImageArchitectures),
+			MemberConnection:  found.MemberConnection, DestinationPVC: found.DestinationPVC, SecretsHash: found.SecretsHash,
 			AgeRecipientsHash: found.AgeRecipientsHash,
 		}.Deployment())
 	}
@@ -180,7 +195,9 @@ func sourceClusterKey(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStore
 // isSourceClusterHibernated reports whether the cluster that a schedule backs up is hibernated. It returns
 // false if the cluster cannot be read. If the schedule backs up a single keyspace, its cluster is looked up
 // only when the archiver cannot run.
-func (r *Reconciler) isSourceClusterHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.BackupPodInputs) bool {
+func (r *Reconciler) isSourceClusterHibernated(
+	ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.BackupPodInputs,
+) bool {
 	if k := found.Keyspace; k != nil && found.WaitReason != nil {
 		c = &v1alpha1.MetaStoreCluster{}
 		if r.Client.Get(ctx, sourceClusterKey(s, k), c) != nil {
@@ -208,7 +225,9 @@ func (r *Reconciler) activeInPlaceRestoreName(ctx context.Context, c client.Obje
 	return "", nil
 }
 
-func (r *Reconciler) executeArchiverAction(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver, action backup.ArchiverAction, v backup.ArchiveHealth) (err error) {
+func (r *Reconciler) executeArchiverAction(
+	ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver, action backup.ArchiverAction, v backup.ArchiveHealth,
+) (err error) {
 	message := v.Message
 	switch action {
 	case "":

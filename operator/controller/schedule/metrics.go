@@ -41,7 +41,10 @@ func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 	if v.State == backup.ArchiveWaiting || v.State == backup.ArchiveStarting || v.State == backup.ArchiveDegraded {
 		behindSince = &meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent).LastTransitionTime
 	}
-	for g, at := range map[*prometheus.GaugeVec]*metav1.Time{recoveryWindowStartGauge: status.From, recoveryWindowEndGauge: status.Until, archiveLaggingSinceGauge: behindSince, lastArchiveGapTimeGauge: status.LastGap} {
+	for g, at := range map[*prometheus.GaugeVec]*metav1.Time{
+		recoveryWindowStartGauge: status.From, recoveryWindowEndGauge: status.Until,
+		archiveLaggingSinceGauge: behindSince, lastArchiveGapTimeGauge: status.LastGap,
+	} {
 		if at == nil {
 			g.DeleteLabelValues(s.Namespace, s.Name)
 		} else {
@@ -52,7 +55,9 @@ func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 
 // deleteMetrics deletes the time series of a schedule.
 func deleteMetrics(s types.NamespacedName) {
-	for _, g := range []*prometheus.GaugeVec{recoveryWindowStartGauge, recoveryWindowEndGauge, archiveLaggingSinceGauge, lastArchiveGapTimeGauge} {
+	for _, g := range []*prometheus.GaugeVec{
+		recoveryWindowStartGauge, recoveryWindowEndGauge, archiveLaggingSinceGauge, lastArchiveGapTimeGauge,
+	} {
 		g.DeleteLabelValues(s.Namespace, s.Name)
 	}
 }

@@ -63,7 +63,8 @@ func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.Me
 	// Report the error only for a ready pod, because an unready one may not be listening yet.
 	case ready != nil && ready.Status == corev1.ConditionTrue:
 		w.PodProblem = &backup.WaitReason{Reason: v1alpha1.ReasonArchiverNoResponse, Message: fmt.Sprintf(
-			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverStatusPort, err)}
+			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v",
+			pod.Name, resources.ArchiverStatusPort, err)}
 	}
 	return nil
 }
@@ -72,7 +73,8 @@ func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.Me
 // nil if there is none.
 func (r *Reconciler) findArchiverPod(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (newest *corev1.Pod, err error) {
 	list := &corev1.PodList{}
-	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels(resources.ArchiverLabels(s.Name))); err != nil {
+	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace),
+		client.MatchingLabels(resources.ArchiverLabels(s.Name))); err != nil {
 		return nil, fmt.Errorf("list pods: %w", err)
 	}
 	for i := range list.Items {
@@ -90,7 +92,10 @@ func (r *Reconciler) findArchiverPod(ctx context.Context, s *v1alpha1.MetaStoreB
 func explainPodCreateFailure(d *appsv1.Deployment) *backup.WaitReason {
 	for _, c := range d.Status.Conditions {
 		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			return &backup.WaitReason{Reason: v1alpha1.ReasonBackupPodForbidden, Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
+			return &backup.WaitReason{
+				Reason:  v1alpha1.ReasonBackupPodForbidden,
+				Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message),
+			}
 		}
 	}
 	return nil

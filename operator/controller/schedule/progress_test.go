@@ -25,7 +25,8 @@ func TestQueryArchiver(t *testing.T) {
 		server := httptest.NewServer(paths)
 		p, err := queryArchiverProgress(t.Context(), server.Listener.Addr().String())
 		server.Close()
-		if c.failure == "" && (err != nil || p.ArchivedRevision != 7) || c.failure != "" && (err == nil || !strings.Contains(err.Error(), c.failure)) {
+		if c.failure == "" && (err != nil || p.ArchivedRevision != 7) ||
+			c.failure != "" && (err == nil || !strings.Contains(err.Error(), c.failure)) {
 			t.Errorf("it answers with %s: got %+v, %v", name, p, err)
 		}
 	}

@@ -124,16 +124,21 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{RequeueAfter: changes.requeueAfter}, nil
 	}
 	// Requeue at least hourly, so that the schedule adapts if the system clock is changed.
-	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.RequeueIntervals.DelayAfterChange, d.RequeueAt.Sub(w.Now)))}, nil
+	return ctrl.Result{
+		RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.RequeueIntervals.DelayAfterChange, d.RequeueAt.Sub(w.Now))),
+	}, nil
 }
 
 // planNextStep decides whether to create or delete a backup, based on the cached backups. If an action is
 // needed, it decides again with reads from the API server, because the cache may lack the newest backup.
-func (r *Reconciler) planNextStep(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleState) (backup.ScheduleDecision, error) {
+func (r *Reconciler) planNextStep(
+	ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleState,
+) (backup.ScheduleDecision, error) {
 	var d backup.ScheduleDecision
 	for _, reader := range []client.Reader{r.Client, r.APIReader} {
 		list := &v1alpha1.MetaStoreBackupList{}
-		if err := reader.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
+		if err := reader.List(ctx, list, client.InNamespace(s.Namespace),
+			client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
 			return d, fmt.Errorf("list backups: %w", err)
 		}
 		w.Backups = backupsCreatedBy(s, list.Items)
@@ -162,7 +167,9 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, s *v1alpha1.MetaS
 			err = nil // an earlier reconcile has already created this backup
 		}
 	case backup.RemoveBackup:
-		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.BackupName, UID: types.UID(d.BackupUID)}}
+		b := &v1alpha1.MetaStoreBackup{
+			ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.BackupName, UID: types.UID(d.BackupUID)},
+		}
 		if err = kube.DeleteIfUIDMatches(ctx, r.Client, b); kube.IsStaleReadError(err) {
 			return nil // the backup was already deleted, and a new backup has taken its name
 		}

@@ -48,7 +48,9 @@ func TestAScheduleDeletesOnlyTheBackupThatItObserved(t *testing.T) {
 
 func TestAHugeStartingDeadlineDoesNotOverflow(t *testing.T) {
 	seconds := int64(18446744074) // this many seconds are 2^64 nanoseconds plus 0.3 s
-	w, err := newScheduleState(&v1alpha1.MetaStoreBackupSchedule{Spec: v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "@daily", StartingDeadlineSeconds: &seconds}}, time.Now())
+	w, err := newScheduleState(&v1alpha1.MetaStoreBackupSchedule{
+		Spec: v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "@daily", StartingDeadlineSeconds: &seconds},
+	}, time.Now())
 	if err != nil || w.StartingDeadline < 10*365*24*time.Hour {
 		t.Errorf("the deadline is %s (%v), want many years", w.StartingDeadline, err)
 	}

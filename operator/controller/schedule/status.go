@@ -23,7 +23,9 @@ import (
 // ComputeBackupCurrentCondition computes the BackupCurrent condition, which says whether a schedule's backups
 // are up to date, from the schedule and the backups in its namespace. applicable is false if the schedule
 // does not expect a backup yet. It returns an error if the schedule is invalid.
-func ComputeBackupCurrentCondition(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, applicable bool, err error) {
+func ComputeBackupCurrentCondition(
+	s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time,
+) (c metav1.Condition, applicable bool, err error) {
 	w, err := newScheduleState(s, now)
 	if err != nil {
 		return metav1.Condition{}, false, err
@@ -76,7 +78,10 @@ func backupsCreatedBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaSt
 		if b.Labels[v1alpha1.LabelSchedule] != s.Name || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) {
 			continue
 		}
-		m := backup.ScheduledBackup{Name: b.Name, UID: string(b.UID), CreatedAt: b.CreationTimestamp.Time, Outcome: kube.BackupOutcome(b), Deleting: b.DeletionTimestamp != nil}
+		m := backup.ScheduledBackup{
+			Name: b.Name, UID: string(b.UID), CreatedAt: b.CreationTimestamp.Time, Outcome: kube.BackupOutcome(b),
+			Deleting: b.DeletionTimestamp != nil,
+		}
 		if at, err := time.Parse(time.RFC3339, b.Annotations[v1alpha1.AnnotationScheduledAt]); err == nil {
 			m.ScheduledAt = at
 		}
@@ -92,19 +97,26 @@ func backupsCreatedBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaSt
 }
 
 // reportInvalidSpec writes the status of a schedule whose spec is invalid.
-func (r *Reconciler) reportInvalidSpec(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveStatusReport, invalid error) error {
+func (r *Reconciler) reportInvalidSpec(
+	ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveStatusReport, invalid error,
+) error {
 	updated := s.DeepCopy()
 	changes.writeToScheduleStatus(updated, r.Now())
 	updated.Status.ObservedGeneration = s.Generation
 	updated.Status.NextScheduleTime = nil
 	now := r.Now()
-	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionReady, kube.FalseCondition(v1alpha1.ReasonScheduleInvalid, invalid.Error()))
-	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionStalled, kube.TrueCondition(v1alpha1.ReasonScheduleInvalid, invalid.Error()))
+	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionReady,
+		kube.FalseCondition(v1alpha1.ReasonScheduleInvalid, invalid.Error()))
+	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionStalled,
+		kube.TrueCondition(v1alpha1.ReasonScheduleInvalid, invalid.Error()))
 	return r.patchStatus(ctx, s, updated, changes)
 }
 
 // updateStatus computes the status, and writes it if it has changed.
-func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveStatusReport, w backup.ScheduleState, d backup.ScheduleDecision, actErr error) error {
+func (r *Reconciler) updateStatus(
+	ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveStatusReport, w backup.ScheduleState,
+	d backup.ScheduleDecision, actErr error,
+) error {
 	updated := s.DeepCopy()
 	changes.writeToScheduleStatus(updated, w.Now)
 	status := &updated.Status
@@ -133,14 +145,17 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 	c, applicable := backupCurrentCondition(w)
 	switch {
 	case actErr != nil:
-		set(v1alpha1.ConditionReady, kube.FalseCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
+		set(v1alpha1.ConditionReady,
+			kube.FalseCondition(v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case w.Suspended:
 		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduleSuspended, "Scheduled backups are suspended"))
 	// Copy the warning about overdue backups to the Ready condition, whose message kubectl get displays.
 	case applicable && c.Status == metav1.ConditionFalse:
-		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled, c.Message+"; run kubectl get metastorebackups for details"))
+		set(v1alpha1.ConditionReady,
+			kube.TrueCondition(v1alpha1.ReasonScheduled, c.Message+"; run kubectl get metastorebackups for details"))
 	case changes.health.State == backup.ArchiveDegraded:
-		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled, "Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))
+		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled,
+			"Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))
 	case applicable && c.Reason == v1alpha1.ReasonClusterChanged:
 		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled, c.Message))
 	default:
@@ -158,7 +173,9 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 // recordLastSuccessfulBackup records the newest complete backup in the status, where it remains after the
 // backup is deleted. A time in the future comes from a wrong clock, and is discarded because it would hide
 // all later backups.
-func (r *Reconciler) recordLastSuccessfulBackup(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time) error {
+func (r *Reconciler) recordLastSuccessfulBackup(
+	ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time,
+) error {
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
 		return fmt.Errorf("list backups: %w", err)
@@ -169,7 +186,8 @@ func (r *Reconciler) recordLastSuccessfulBackup(ctx context.Context, s *v1alpha1
 	for i := range list.Items {
 		b := &list.Items[i]
 		at := b.Status.CompletedAt
-		if kube.BackupOutcome(b) != backup.OutcomeComplete || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) || at == nil || at.After(now) || status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
+		if kube.BackupOutcome(b) != backup.OutcomeComplete || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) ||
+			at == nil || at.After(now) || status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
 			continue
 		}
 		status.LastSuccessfulTime, status.LastSuccessfulBackup = at.DeepCopy(), b.Name
@@ -194,7 +212,8 @@ func (r *Reconciler) patchStatus(ctx context.Context, s, updated *v1alpha1.MetaS
 	r.emitArchiveEvents(s, updated, changes.health)
 	for _, t := range []string{v1alpha1.ConditionStalled, v1alpha1.ConditionBackupCurrent} {
 		before, after := meta.FindStatusCondition(s.Status.Conditions, t), meta.FindStatusCondition(updated.Status.Conditions, t)
-		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) || after.Reason == v1alpha1.ReasonClusterChanged)
+		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) ||
+			after.Reason == v1alpha1.ReasonClusterChanged)
 		if bad && (before == nil || before.Status != after.Status || before.Reason != after.Reason) {
 			r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, after.Reason, t, "%s", after.Message)
 		}

@@ -51,7 +51,10 @@ func (f *FakeCluster) enforceAuth(v member.ClusterView, endpoints []string) memb
 	if f.isClientAuthenticated() {
 		return v
 	}
-	refused := member.ClusterView{StatusByEndpoint: map[string]member.Status{}, ErrByEndpoint: map[string]error{}, Auth: v.Auth, MemberListErr: errors.New("user name is empty")}
+	refused := member.ClusterView{
+		StatusByEndpoint: map[string]member.Status{}, ErrByEndpoint: map[string]error{}, Auth: v.Auth,
+		MemberListErr: errors.New("user name is empty"),
+	}
 	for _, e := range endpoints {
 		refused.ErrByEndpoint[e] = refused.MemberListErr
 	}

@@ -76,7 +76,9 @@ func NewFakeCluster() *FakeCluster {
 	return &FakeCluster{
 		clusterID: 0xc1, nextMemberID: 0x10, commitIndex: 5,
 		memberByID: map[member.ID]*member.Member{}, removedMemberIDs: map[member.ID]bool{}, memberIDByVolume: map[string]member.ID{},
-		runningMemberIDByPod: map[string]member.ID{}, recoveryIDByVolume: map[string]string{}, clusterTokenByVolume: map[string]string{}, preRestoreStateByVolume: map[string]*preRestoreState{}, appliedIndexByMember: map[member.ID]uint64{}, laggingPods: map[string]bool{}, storage: newStorageState(),
+		runningMemberIDByPod: map[string]member.ID{}, recoveryIDByVolume: map[string]string{},
+		clusterTokenByVolume: map[string]string{}, preRestoreStateByVolume: map[string]*preRestoreState{},
+		appliedIndexByMember: map[member.ID]uint64{}, laggingPods: map[string]bool{}, storage: newStorageState(),
 	}
 }
 
@@ -344,9 +346,11 @@ func (f *FakeCluster) memberStatus(pod string) (member.Status, error) {
 	}
 	return member.Status{
 		ID: id, ClusterID: f.clusterID, LeaderID: f.leaderID, IsLearner: m.IsLearner, Version: MemberVersion,
-		RaftIndex: f.commitIndex, AppliedIndex: f.appliedIndexByMember[id], RaftTerm: 2, DBSizeBytes: f.storage.dbSizeBytesByMember[id], DBUsedBytes: f.storage.dbUsedBytesByMember[id],
-		LastLogTerm: 2, LastLogIndex: f.appliedIndexByMember[id], Revision: int64(f.commitIndex), WriteFingerprint: fmt.Sprint(f.nonDefaultKeyspaceWriteCount),
-		QuotaBytes: f.storage.quotaBytesByMember[id], Alarms: slices.Clone(f.storage.alarms),
+		RaftIndex: f.commitIndex, AppliedIndex: f.appliedIndexByMember[id], RaftTerm: 2,
+		DBSizeBytes: f.storage.dbSizeBytesByMember[id], DBUsedBytes: f.storage.dbUsedBytesByMember[id],
+		LastLogTerm: 2, LastLogIndex: f.appliedIndexByMember[id], Revision: int64(f.commitIndex),
+		WriteFingerprint: fmt.Sprint(f.nonDefaultKeyspaceWriteCount),
+		QuotaBytes:       f.storage.quotaBytesByMember[id], Alarms: slices.Clone(f.storage.alarms),
 		IsFullyCompacted: f.storage.isFullyCompacted,
 	}, nil
 }

@@ -81,7 +81,10 @@ func (f *FakeCluster) FetchLoad(_ context.Context, endpoints map[member.ID]strin
 	if err := f.commitChange("work"); err != nil {
 		return member.ClusterLoad{}, err
 	}
-	out := member.ClusterLoad{AtNewestFeatureLevel: !f.upgradeUnfinished, Keyspaces: slices.Clone(f.raftGroups.keyspaces), CPUUsageByMember: map[member.ID]member.CPUUsage{}}
+	out := member.ClusterLoad{
+		AtNewestFeatureLevel: !f.upgradeUnfinished, Keyspaces: slices.Clone(f.raftGroups.keyspaces),
+		CPUUsageByMember: map[member.ID]member.CPUUsage{},
+	}
 	for id := range uint32(f.raftGroups.extraGroupCount + 1) {
 		out.Groups = append(out.Groups, member.RaftGroup{ID: member.FirstGroupID + id, LeaderID: f.groupLeaderID(member.FirstGroupID + id)})
 	}

@@ -125,7 +125,8 @@ func (s *etcdServices) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.Sta
 	}
 	return &pb.StatusResponse{
 		Header: &pb.ResponseHeader{ClusterId: st.ClusterID, MemberId: uint64(st.ID), Revision: st.Revision},
-		Leader: uint64(st.LeaderID), IsLearner: st.IsLearner, RaftIndex: st.RaftIndex, RaftAppliedIndex: st.AppliedIndex, RaftTerm: st.RaftTerm,
+		Leader: uint64(st.LeaderID), IsLearner: st.IsLearner, RaftIndex: st.RaftIndex,
+		RaftAppliedIndex: st.AppliedIndex, RaftTerm: st.RaftTerm,
 		DbSize: st.DBSizeBytes, DbSizeInUse: st.DBUsedBytes, DbSizeQuota: st.QuotaBytes,
 	}, grpc.SetHeader(ctx, metadata.Pairs("metastore-version", st.Version))
 }
@@ -138,7 +139,8 @@ func (s *etcdServices) MemberList(ctx context.Context, _ *pb.MemberListRequest) 
 	view := f.Observe(ctx, []string{endpoint})
 	r := &pb.MemberListResponse{Header: &pb.ResponseHeader{ClusterId: view.ClusterID}}
 	for _, m := range view.Members {
-		r.Members = append(r.Members, &pb.Member{ID: uint64(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.IsLearner})
+		r.Members = append(r.Members,
+			&pb.Member{ID: uint64(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.IsLearner})
 	}
 	return r, view.MemberListErr
 }

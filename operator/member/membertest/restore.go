@@ -21,7 +21,9 @@ func (f *FakeCluster) RestoreVolume(volume, pod, peerURL, token string, revision
 		f.recordChange("restore %s under %d running members", pod, len(f.runningMemberIDByPod))
 	}
 	if f.preRestoreStateByVolume[volume] == nil {
-		f.preRestoreStateByVolume[volume] = &preRestoreState{f.clusterID, f.commitIndex, f.memberByID, f.memberIDByVolume[volume], f.clusterTokenByVolume[volume], f.auth}
+		f.preRestoreStateByVolume[volume] = &preRestoreState{
+			f.clusterID, f.commitIndex, f.memberByID, f.memberIDByVolume[volume], f.clusterTokenByVolume[volume], f.auth,
+		}
 		f.recordChange("restore %s", pod)
 	}
 	f.clusterID++

@@ -19,7 +19,9 @@ type storageState struct {
 }
 
 func newStorageState() storageState {
-	return storageState{dbSizeBytesByMember: map[member.ID]int64{}, dbUsedBytesByMember: map[member.ID]int64{}, quotaBytesByMember: map[member.ID]int64{}}
+	return storageState{
+		dbSizeBytesByMember: map[member.ID]int64{}, dbUsedBytesByMember: map[member.ID]int64{}, quotaBytesByMember: map[member.ID]int64{},
+	}
 }
 
 // FillDatabases sets every member's database size to size bytes. Of these, live bytes are current keys and

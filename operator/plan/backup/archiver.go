@@ -138,9 +138,11 @@ type ArchiveHealth struct {
 // gap in the archive, which is reported. Continuing could write data that should be encrypted to the
 // destination in plaintext, which cannot be undone.
 func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
-	if w.DeploymentTerminating && w.Progress != nil { // a terminating Deployment does not roll out changes, so its pod keeps the old settings
-		return "", ArchiveHealth{ArchiveDegraded, v1alpha1.ReasonArchiverTerminating, "A finalizer is blocking the deletion of the archiver's " +
-			"Deployment, whose pod is still running with its previous settings"}
+	// A terminating Deployment does not roll out changes, so its pod keeps the old settings.
+	if w.DeploymentTerminating && w.Progress != nil {
+		return "", ArchiveHealth{ArchiveDegraded, v1alpha1.ReasonArchiverTerminating,
+			"A finalizer is blocking the deletion of the archiver's " +
+				"Deployment, whose pod is still running with its previous settings"}
 	}
 	if v, stops := w.stopReason(); stops {
 		if w.DeploymentExists && !w.DeploymentTerminating {
@@ -167,14 +169,17 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	case !w.ArchivingEnabled && !w.DeploymentExists:
 		return ArchiveHealth{}, true
 	case !w.ArchivingEnabled:
-		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonArchiverStopping, "Stopping the archiver, because spec.changes was removed"}, true
+		return ArchiveHealth{
+			ArchivePaused, v1alpha1.ReasonArchiverStopping, "Stopping the archiver, because spec.changes was removed",
+		}, true
 	case w.ScheduleSuspended:
 		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonScheduleSuspended, "Archiving is paused while the schedule is suspended"}, true
 	case w.ClusterHibernated:
 		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonArchiverHibernated, "Archiving is paused while the cluster is hibernated"}, true
 	case w.ActiveRestoreName != "":
-		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonArchiverRestoring, fmt.Sprintf("Archiving is paused, because restore %s has stopped the "+
-			"members and may need the PVC on another node", w.ActiveRestoreName)}, true
+		return ArchiveHealth{ArchivePaused, v1alpha1.ReasonArchiverRestoring,
+			fmt.Sprintf("Archiving is paused, because restore %s has stopped the "+
+				"members and may need the PVC on another node", w.ActiveRestoreName)}, true
 	case w.MustStopArchiver:
 		return degradedHealth(w.WaitReason), true
 	case w.OutputConfigOutdated && w.WaitReason != nil:
@@ -187,7 +192,9 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 
 // transientStartupReasons lists the values of WaitReason.Reason that are expected while a new cluster or
 // keyspace is starting. They are not reported as problems.
-var transientStartupReasons = []string{v1alpha1.ReasonSourceClusterNotAvailable, v1alpha1.ReasonSourceCertificatesMissing, v1alpha1.ReasonSourceKeyspaceNotReady}
+var transientStartupReasons = []string{
+	v1alpha1.ReasonSourceClusterNotAvailable, v1alpha1.ReasonSourceCertificatesMissing, v1alpha1.ReasonSourceKeyspaceNotReady,
+}
 
 // archiveHealth returns whether the change archive is up to date and, if it is not, the most likely cause.
 func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
@@ -200,7 +207,9 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	case current && h.NeedsUserAction: // the archiver still works, but could not be restarted until the user fixes the problem
 		return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message + "; the archiver is still running, but cannot be updated or restarted"}
 	case current:
-		return ArchiveHealth{ArchiveCurrent, v1alpha1.ReasonArchiverCurrent, upToDate + ", but the archiver cannot be updated now: " + h.Message}
+		return ArchiveHealth{
+			ArchiveCurrent, v1alpha1.ReasonArchiverCurrent, upToDate + ", but the archiver cannot be updated now: " + h.Message,
+		}
 	case h != nil && !w.DeploymentExists && !h.NeedsUserAction && slices.Contains(transientStartupReasons, h.Reason):
 		return ArchiveHealth{ArchiveWaiting, h.Reason, h.Message}
 	case h != nil:
@@ -212,9 +221,15 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	case p.FailureReason != "":
 		return ArchiveHealth{ArchiveDegraded, p.FailureReason, cmp.Or(p.FailureMessage, "The archiver cannot store changes")}
 	case !p.HasBaseSnapshot || p.WindowEnd.IsZero():
-		return ArchiveHealth{ArchiveStarting, v1alpha1.ReasonArchiverWritingBaseSnapshot, "Writing a base snapshot; new changes become restorable once it is complete"}
+		return ArchiveHealth{
+			ArchiveStarting, v1alpha1.ReasonArchiverWritingBaseSnapshot,
+			"Writing a base snapshot; new changes become restorable once it is complete",
+		}
 	}
-	return ArchiveHealth{ArchiveDegraded, v1alpha1.ReasonArchiverBehind, "The archive is lagging: the recovery window ends at " + p.WindowEnd.UTC().Format(time.RFC3339)}
+	return ArchiveHealth{
+		ArchiveDegraded, v1alpha1.ReasonArchiverBehind,
+		"The archive is lagging: the recovery window ends at " + p.WindowEnd.UTC().Format(time.RFC3339),
+	}
 }
 
 func degradedHealth(h *WaitReason) ArchiveHealth {

@@ -21,46 +21,79 @@ func TestNextForArchiver(t *testing.T) {
 		"the status comes first": {func(w *ArchiverState) {
 			*w = ArchiverState{ArchivingEnabled: true, DeploymentNeedsApply: true, DestinationPVCMissing: true}
 		}, "", ArchiveStarting, "Starting"},
-		"then the claim":               {func(w *ArchiverState) { w.DestinationPVCMissing, w.DeploymentNeedsApply = true, true }, CreateArchivePVC, ArchiveStarting, "Starting"},
-		"then the Deployment":          {func(w *ArchiverState) { w.DeploymentNeedsApply = true }, ApplyArchiver, ArchiveStarting, "Starting"},
-		"its pod starts":               {func(w *ArchiverState) { w.Progress = nil }, "", ArchiveStarting, "Starting"},
-		"its pod does not start":       {func(w *ArchiverState) { w.Progress, w.PodProblem = nil, &WaitReason{Reason: "Unschedulable"} }, "", ArchiveDegraded, "Unschedulable"},
-		"it copies":                    {func(w *ArchiverState) { w.Progress.HasBaseSnapshot = false }, "", ArchiveStarting, "Copying"},
-		"it is 30 seconds behind":      {func(w *ArchiverState) { w.Progress.WindowEnd = now.Add(-maxArchiveLag) }, "", ArchiveCurrent, "Current"},
-		"it is further behind":         {func(w *ArchiverState) { w.Now = now.Add(time.Minute) }, "", ArchiveDegraded, "Behind"},
-		"one attempt has failed":       {func(w *ArchiverState) { w.Progress.FailureReason = "DestinationFull" }, "", ArchiveCurrent, "Current"},
-		"it has failed for a minute":   {func(w *ArchiverState) { w.Progress.FailureReason, w.Now = "DestinationFull", now.Add(time.Minute) }, "", ArchiveDegraded, "DestinationFull"},
-		"it goes on without a Secret":  {func(w *ArchiverState) { w.WaitReason = missing }, "", ArchiveDegraded, "SecretMissing"},
-		"it outlasts a short outage":   {func(w *ArchiverState) { w.WaitReason = unavailable }, "", ArchiveCurrent, "Current"},
-		"a stale one is updated":       {func(w *ArchiverState) { w.OutputConfigOutdated, w.DeploymentNeedsApply = true, true }, ApplyArchiver, ArchiveStarting, "Starting"},
-		"a stale one lacks its Secret": {func(w *ArchiverState) { w.OutputConfigOutdated, w.WaitReason = true, missing }, StopArchiver, ArchiveDegraded, "SecretMissing"},
-		"a stale one in an outage":     {func(w *ArchiverState) { w.OutputConfigOutdated, w.WaitReason = true, unavailable }, StopArchiver, ArchiveDegraded, "ClusterNotAvailable"},
+		"then the claim": {func(w *ArchiverState) {
+			w.DestinationPVCMissing, w.DeploymentNeedsApply = true, true
+		}, CreateArchivePVC, ArchiveStarting, "Starting"},
+		"then the Deployment": {func(w *ArchiverState) {
+			w.DeploymentNeedsApply = true
+		}, ApplyArchiver, ArchiveStarting, "Starting"},
+		"its pod starts": {func(w *ArchiverState) { w.Progress = nil }, "", ArchiveStarting, "Starting"},
+		"its pod does not start": {func(w *ArchiverState) {
+			w.Progress, w.PodProblem = nil, &WaitReason{Reason: "Unschedulable"}
+		}, "", ArchiveDegraded, "Unschedulable"},
+		"it copies": {func(w *ArchiverState) { w.Progress.HasBaseSnapshot = false }, "", ArchiveStarting, "Copying"},
+		"it is 30 seconds behind": {func(w *ArchiverState) {
+			w.Progress.WindowEnd = now.Add(-maxArchiveLag)
+		}, "", ArchiveCurrent, "Current"},
+		"it is further behind": {func(w *ArchiverState) { w.Now = now.Add(time.Minute) }, "", ArchiveDegraded, "Behind"},
+		"one attempt has failed": {func(w *ArchiverState) {
+			w.Progress.FailureReason = "DestinationFull"
+		}, "", ArchiveCurrent, "Current"},
+		"it has failed for a minute": {func(w *ArchiverState) {
+			w.Progress.FailureReason, w.Now = "DestinationFull", now.Add(time.Minute)
+		}, "", ArchiveDegraded, "DestinationFull"},
+		"it goes on without a Secret": {func(w *ArchiverState) { w.WaitReason = missing }, "", ArchiveDegraded, "SecretMissing"},
+		"it outlasts a short outage":  {func(w *ArchiverState) { w.WaitReason = unavailable }, "", ArchiveCurrent, "Current"},
+		"a stale one is updated": {func(w *ArchiverState) {
+			w.OutputConfigOutdated, w.DeploymentNeedsApply = true, true
+		}, ApplyArchiver, ArchiveStarting, "Starting"},
+		"a stale one lacks its Secret": {func(w *ArchiverState) {
+			w.OutputConfigOutdated, w.WaitReason = true, missing
+		}, StopArchiver, ArchiveDegraded, "SecretMissing"},
+		"a stale one in an outage": {func(w *ArchiverState) {
+			w.OutputConfigOutdated, w.WaitReason = true, unavailable
+		}, StopArchiver, ArchiveDegraded, "ClusterNotAvailable"},
 		"none starts without a Secret": {func(w *ArchiverState) {
 			*w = ArchiverState{ArchivingEnabled: true, DestinationPVCMissing: true, WaitReason: missing}
 		}, "", ArchiveDegraded, "SecretMissing"},
-		"its cluster starts": {func(w *ArchiverState) { *w = ArchiverState{ArchivingEnabled: true, WaitReason: unavailable} }, "", ArchiveWaiting, "ClusterNotAvailable"},
+		"its cluster starts": {func(w *ArchiverState) {
+			*w = ArchiverState{ArchivingEnabled: true, WaitReason: unavailable}
+		}, "", ArchiveWaiting, "ClusterNotAvailable"},
 		"its keyspace starts": {func(w *ArchiverState) {
 			*w = ArchiverState{ArchivingEnabled: true, WaitReason: &WaitReason{Reason: "KeyspaceNotReady"}}
 		}, "", ArchiveWaiting, "KeyspaceNotReady"},
 		"its name is taken": {func(w *ArchiverState) {
 			*w = ArchiverState{ArchivingEnabled: true, WaitReason: &WaitReason{Reason: "NameTaken"}}
 		}, "", ArchiveDegraded, "NameTaken"},
-		"an outage lasts": {func(w *ArchiverState) { w.WaitReason, w.Now = unavailable, now.Add(time.Minute) }, "", ArchiveDegraded, "ClusterNotAvailable"},
+		"an outage lasts": {func(w *ArchiverState) {
+			w.WaitReason, w.Now = unavailable, now.Add(time.Minute)
+		}, "", ArchiveDegraded, "ClusterNotAvailable"},
 		"its claim is being deleted": {func(w *ArchiverState) {
 			w.WaitReason, w.MustStopArchiver = &WaitReason{Reason: "ClaimDeleting"}, true
 		}, StopArchiver, ArchiveDegraded, "ClaimDeleting"},
-		"the schedule is suspended":      {func(w *ArchiverState) { w.ScheduleSuspended = true }, StopArchiver, ArchivePaused, "Suspended"},
-		"a finalizer holds its archiver": {func(w *ArchiverState) { w.ScheduleSuspended, w.DeploymentTerminating, w.Progress = true, true, nil }, "", ArchivePaused, "Suspended"},
-		"a held archiver still runs":     {func(w *ArchiverState) { w.DeploymentTerminating = true }, "", ArchiveDegraded, "Terminating"},
-		"the cluster goes to sleep":      {func(w *ArchiverState) { w.ClusterHibernated = true }, StopArchiver, ArchivePaused, "Hibernated"},
+		"the schedule is suspended": {func(w *ArchiverState) { w.ScheduleSuspended = true }, StopArchiver, ArchivePaused, "Suspended"},
+		"a finalizer holds its archiver": {func(w *ArchiverState) {
+			w.ScheduleSuspended, w.DeploymentTerminating, w.Progress = true, true, nil
+		}, "", ArchivePaused, "Suspended"},
+		"a held archiver still runs": {func(w *ArchiverState) { w.DeploymentTerminating = true }, "", ArchiveDegraded, "Terminating"},
+		"the cluster goes to sleep": {
+			func(w *ArchiverState) { w.ClusterHibernated = true }, StopArchiver, ArchivePaused, "Hibernated",
+		},
 		"the cluster sleeps": {func(w *ArchiverState) {
 			w.ClusterHibernated, w.DeploymentExists, w.DeploymentNeedsApply = true, false, true
 		}, "", ArchivePaused, "Hibernated"},
-		"a restore needs the claim":       {func(w *ArchiverState) { w.ActiveRestoreName = "back" }, StopArchiver, ArchivePaused, "Restoring"},
-		"the status outlasts the pod":     {func(w *ArchiverState) { w.ArchivingEnabled = false }, StopArchiver, ArchivePaused, "Stopping"},
-		"nobody wants changes any longer": {func(w *ArchiverState) { w.ArchivingEnabled, w.DeploymentExists = false, false }, "", ArchiveOff, ""},
+		"a restore needs the claim": {func(w *ArchiverState) {
+			w.ActiveRestoreName = "back"
+		}, StopArchiver, ArchivePaused, "Restoring"},
+		"the status outlasts the pod": {func(w *ArchiverState) { w.ArchivingEnabled = false }, StopArchiver, ArchivePaused, "Stopping"},
+		"nobody wants changes any longer": {func(w *ArchiverState) {
+			w.ArchivingEnabled, w.DeploymentExists = false, false
+		}, "", ArchiveOff, ""},
 	} {
-		w := ArchiverState{Now: now, ArchivingEnabled: true, ArchiveRecordedInStatus: true, DeploymentExists: true, Progress: &ArchiverProgress{WindowEnd: now, HasBaseSnapshot: true}}
+		w := ArchiverState{
+			Now: now, ArchivingEnabled: true, ArchiveRecordedInStatus: true, DeploymentExists: true,
+			Progress: &ArchiverProgress{WindowEnd: now, HasBaseSnapshot: true},
+		}
 		c.change(&w)
 		if action, v := NextForArchiver(w); action != c.action || v.State != c.state || v.Reason != c.reason {
 			t.Errorf("%s: got %q and %+v, want %q, %s and %s", name, action, v, c.action, c.state, c.reason)
@@ -69,7 +102,8 @@ func TestNextForArchiver(t *testing.T) {
 }
 
 func TestArchiveStatusIsUpdatedOnceAMinute(t *testing.T) {
-	p, err := ParseArchiverProgress([]byte(`{"from":"2026-03-01T11:00:00.250Z","until":"2026-03-01T12:00:00.750Z","revision":7,"gaps":0,"whole":true}`))
+	p, err := ParseArchiverProgress(
+		[]byte(`{"from":"2026-03-01T11:00:00.250Z","until":"2026-03-01T12:00:00.750Z","revision":7,"gaps":0,"whole":true}`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +165,9 @@ func TestGapsDoNotCrowdOutEarlierBackups(t *testing.T) {
 	c.w.Retention = &RetentionPolicy{KeepLast: 2}
 	c.until("2026-03-03T12:00:00Z")
 	c.gaps(5)
-	if got, want := c.remaining(), []string{"202603020230", "202603030230", "gap-20260303120400", "gap-20260303120500"}; !slices.Equal(got, want) {
+	if got, want := c.remaining(), []string{
+		"202603020230", "202603030230", "gap-20260303120400", "gap-20260303120500",
+	}; !slices.Equal(got, want) {
 		t.Errorf("left are %q, want %q", got, want)
 	}
 	c.until("2026-03-05T12:00:00Z")
@@ -153,7 +189,8 @@ func TestFrequentGapsDoNotBlockOtherSteps(t *testing.T) {
 
 func TestResultContainsRecoveryPoint(t *testing.T) {
 	r, err := ParseJobResult(`{"ok":true,"until":{"time":"2026-03-01T13:01:59.250+01:00","keyspace":"default","revision":7}}`)
-	if err != nil || !r.RecoveryPoint.Time.Time.Equal(at(t, "2026-03-01T12:01:59.25Z")) || r.RecoveryPoint.Keyspace != "default" || r.RecoveryPoint.Revision != 7 {
+	if err != nil || !r.RecoveryPoint.Time.Time.Equal(at(t, "2026-03-01T12:01:59.25Z")) ||
+		r.RecoveryPoint.Keyspace != "default" || r.RecoveryPoint.Revision != 7 {
 		t.Errorf("got %+v, %v", r, err)
 	}
 }

@@ -23,7 +23,8 @@ func ParseCronSchedule(expr, zone string) (CronSchedule, error) {
 	}
 	location, err := time.LoadLocation(zone)
 	if err != nil {
-		return CronSchedule{}, fmt.Errorf("spec.timeZone is %s, which is not an IANA time zone; use a name such as UTC or Europe/Berlin", zone)
+		return CronSchedule{}, fmt.Errorf(
+			"spec.timeZone is %s, which is not an IANA time zone; use a name such as UTC or Europe/Berlin", zone)
 	}
 	schedule, err := cronParser.Parse(expr)
 	if err != nil {

@@ -15,8 +15,9 @@ func Next(w State) Decision {
 	case w.Outcome != "":
 		return planFinishedBackupCleanup(&w)
 	case w.ShouldDeleteArtifact && !w.HasFinalizer:
-		return Decision{Action: AddFinalizer, Reason: v1alpha1.ReasonBackupAddingFinalizer, Message: "Adding a finalizer, so that the artifact is " +
-			"deleted with the MetaStoreBackup"}
+		return Decision{Action: AddFinalizer, Reason: v1alpha1.ReasonBackupAddingFinalizer,
+			Message: "Adding a finalizer, so that the artifact is " +
+				"deleted with the MetaStoreBackup"}
 	case w.BackupJob != nil:
 		return planRunningJob(&w)
 	}
@@ -59,16 +60,20 @@ func planJobStart(w *State) Decision {
 func planRunningJob(w *State) Decision {
 	j, r := w.BackupJob, w.BackupJob.Result
 	switch {
-	case r != nil && r.Reason == v1alpha1.ReasonCommandAlreadyExists && r.Manifest != nil && (w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
+	case r != nil && r.Reason == v1alpha1.ReasonCommandAlreadyExists && r.Manifest != nil &&
+		(w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
 		r != nil && r.Succeeded && r.Manifest != nil:
-		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers may take the snapshot from a lagging follower, which misses recent writes
-			return failedDecision(v1alpha1.ReasonBackupBehind, "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
-				"but the cluster had applied index %d; take another backup",
+		// Older servers may take the snapshot from a lagging follower, which misses recent writes.
+		if r.Manifest.RaftIndex < w.AppliedIndexAtStart {
+			return failedDecision(v1alpha1.ReasonBackupBehind,
+				"The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
+					"but the cluster had applied index %d; take another backup",
 				r.Manifest.RaftIndex, w.AppliedIndexAtStart)
 		}
 		return Decision{
 			Outcome: OutcomeComplete, Reason: v1alpha1.ReasonBackupComplete, Manifest: r.Manifest,
-			Message: fmt.Sprintf("Backed up %d keys at revision %d, %d bytes", r.Manifest.Keys, r.Manifest.Revision, r.Manifest.StoredBytes),
+			Message: fmt.Sprintf("Backed up %d keys at revision %d, %d bytes", r.Manifest.Keys, r.Manifest.Revision,
+				r.Manifest.StoredBytes),
 		}
 	case r != nil && r.Reason == v1alpha1.ReasonCommandAlreadyExists:
 		return failedDecision(r.Reason, "%s; use another backup name, or delete the existing artifact", r.Message)
@@ -77,8 +82,9 @@ func planRunningJob(w *State) Decision {
 	case j.Terminating:
 		return Decision{Reason: v1alpha1.ReasonBackupJobDeleted, Message: "The backup Job is being deleted and will be recreated"}
 	case j.Complete:
-		return Decision{Action: RemoveBackupJob, Reason: v1alpha1.ReasonBackupResultLost, Message: "The backup Job completed, but its pod and result are " +
-			"gone; running it again to get the result"}
+		return Decision{Action: RemoveBackupJob, Reason: v1alpha1.ReasonBackupResultLost,
+			Message: "The backup Job completed, but its pod and result are " +
+				"gone; running it again to get the result"}
 	case j.Failed:
 		return w.failedJobDecision()
 	case !w.Now.Before(w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)):
@@ -89,12 +95,16 @@ func planRunningJob(w *State) Decision {
 
 // runningJobDecision returns a decision that waits for the running backup Job and describes its progress.
 func (w *State) runningJobDecision() Decision {
-	d := Decision{Reason: v1alpha1.ReasonBackupRunning, Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)}
+	d := Decision{
+		Reason: v1alpha1.ReasonBackupRunning, Message: "The backup Job is running",
+		RequeueAt: w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod),
+	}
 	switch j := w.BackupJob; {
 	case j.PodProblem != "":
 		d.Reason, d.Message, d.EmitWarningEvent = j.PodProblemReason, j.PodProblem, true
 	case j.Result != nil:
-		d.Reason, d.Message, d.EmitWarningEvent = v1alpha1.ReasonBackupRetrying, fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
+		d.Reason, d.Message, d.EmitWarningEvent =
+			v1alpha1.ReasonBackupRetrying, fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
 	}
 	return d
 }
@@ -111,7 +121,8 @@ func (w *State) failedJobDecision() Decision {
 	case j.PodProblem != "":
 		return failedDecision(j.PodProblemReason, "%s", j.PodProblem)
 	}
-	return failedDecision(v1alpha1.ReasonBackupJobFailed, "The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
+	return failedDecision(v1alpha1.ReasonBackupJobFailed,
+		"The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
 }
 
 // appendLastJobError appends the Job's last known problem to a message.
@@ -143,7 +154,10 @@ func planFinishedBackupCleanup(w *State) Decision {
 	case w.NeededByRestore:
 		return Decision{RequeueAt: w.Now.Add(time.Minute)}
 	}
-	return Decision{Action: DeleteBackup, Reason: "TTLExpired", Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTLAfterFinished)}
+	return Decision{
+		Action: DeleteBackup, Reason: "TTLExpired",
+		Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTLAfterFinished),
+	}
 }
 
 // maxClockSkew is the tolerated difference between the operator's and the API server's clocks when checking
@@ -182,9 +196,14 @@ func planDeletion(w *State) Decision {
 	case w.Outcome != OutcomeComplete && j != nil && (j.Result == nil || !j.Result.Succeeded):
 		return w.stopBackupJob()
 	case w.Outcome != OutcomeComplete && j == nil && !w.MayHavePartialOutput:
-		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupNothingStored, Message: "This backup has no artifact to delete"}
+		return Decision{
+			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupNothingStored, Message: "This backup has no artifact to delete",
+		}
 	case w.DestinationPVCDeleted:
-		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupPVCGone, Message: "The destination PVC no longer exists, so there is no artifact to delete"}
+		return Decision{
+			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupPVCGone,
+			Message: "The destination PVC no longer exists, so there is no artifact to delete",
+		}
 	case w.ArtifactDeleteJob != nil:
 		return w.checkDeleteJob()
 	case !w.withinDeletionTimeout():
@@ -197,11 +216,16 @@ func planDeletion(w *State) Decision {
 		}
 	case w.MayHavePartialOutput, w.ttlExpired(w.DeletionRequestedAt.Add(maxClockSkew)):
 	case w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)):
-		return Decision{Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)}
+		return Decision{
+			Reason:    v1alpha1.ReasonBackupDeletingArtifact,
+			Message:   "Waiting to see whether another backup remains before deleting the artifact",
+			RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay),
+		}
 	case !w.HasOtherCompleteBackup:
 		return Decision{
 			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactLeft, EmitWarningEvent: true,
-			Message: "Keeping the artifact, because its cluster or keyspace has no other complete backup; delete it with metastore backup delete",
+			Message: "Keeping the artifact, because its cluster or keyspace has no other complete backup; " +
+				"delete it with metastore backup delete",
 		}
 	}
 	return Decision{Action: StartArtifactDeleteJob, Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: "Deleting the artifact"}
@@ -212,10 +236,14 @@ func planDeletion(w *State) Decision {
 func (w *State) stopBackupJob() Decision {
 	switch {
 	case !w.withinDeletionTimeout():
-		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupJobStopping, EmitWarningEvent: true, Message: "The backup Job did not stop in time; its partial " +
-			"output may remain in the destination"}
+		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupJobStopping, EmitWarningEvent: true,
+			Message: "The backup Job did not stop in time; its partial " +
+				"output may remain in the destination"}
 	case !w.BackupJob.Terminating:
-		return Decision{Action: RemoveBackupJob, Reason: v1alpha1.ReasonBackupDeleting, Message: "Stopping the backup Job, because the backup is being deleted"}
+		return Decision{
+			Action: RemoveBackupJob, Reason: v1alpha1.ReasonBackupDeleting,
+			Message: "Stopping the backup Job, because the backup is being deleted",
+		}
 	}
 	return w.awaitArtifactDeletion("Waiting for the backup Job to stop")
 }
@@ -248,7 +276,10 @@ func (w *State) withinDeletionTimeout() bool {
 }
 
 func (w *State) awaitArtifactDeletion(why string) Decision {
-	return Decision{Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: why, RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout)}
+	return Decision{
+		Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: why,
+		RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout),
+	}
 }
 
 // abandonArtifact removes the MetaStoreBackup's finalizer and leaves the backup data in the destination. This

@@ -85,45 +85,85 @@ func TestNext(t *testing.T) {
 		{"makes its claim", 0, func(w *State) { w.DestinationPVCMissing = true }, "CreateClaim ClaimMissing", ""},
 		{"is to own its artifact", 0, func(w *State) { w.ShouldDeleteArtifact = true }, "AddFinalizer ArtifactOwned", ""},
 		{"owns its artifact", 0, func(w *State) { w.ShouldDeleteArtifact, w.HasFinalizer = true, true }, "CreateTake Started", ""},
-		{"waits for what is missing", time.Minute, func(w *State) { w.WaitReason = missing }, "SecretMissing ! wake 4m0s", "Secret a does not exist"},
-		{"but not for ever", 5 * time.Minute, func(w *State) { w.WaitReason = missing }, "Failed SecretMissing !", "Secret a does not exist; gave up after waiting 5m0s"},
-		{"nor beyond its deadline", time.Minute, func(w *State) { w.WaitReason, w.ActiveDeadline = missing, time.Minute }, "Failed SecretMissing !", ""},
+		{
+			"waits for what is missing", time.Minute, func(w *State) { w.WaitReason = missing },
+			"SecretMissing ! wake 4m0s", "Secret a does not exist",
+		},
+		{
+			"but not for ever", 5 * time.Minute, func(w *State) { w.WaitReason = missing }, "Failed SecretMissing !",
+			"Secret a does not exist; gave up after waiting 5m0s",
+		},
+		{"nor beyond its deadline", time.Minute, func(w *State) {
+			w.WaitReason, w.ActiveDeadline = missing, time.Minute
+		}, "Failed SecretMissing !", ""},
 		{"waits longer for what may pass", 6 * time.Minute, func(w *State) { w.WaitReason = quorum }, "ClusterNotAvailable wake 54m0s", ""},
 		{"until its deadline", time.Hour, func(w *State) { w.WaitReason = quorum }, "Failed ClusterNotAvailable !", ""},
 		{"is too late to begin", time.Hour, nil, "Failed DeadlineExceeded !", ""},
 
 		{"runs", time.Minute, func(w *State) { w.BackupJob = job() }, "Running wake 1h0m0s", ""},
 		{"cannot run", time.Minute, func(w *State) { w.BackupJob = job(unschedulable) }, "Unschedulable ! wake 1h0m0s", "no node has room"},
-		{"is complete", time.Minute, func(w *State) { w.BackupJob = job(withResult(goodResult)) }, "Complete Complete", "3 keys at revision 7, 99 bytes"},
-		{"is complete by an attempt that nobody saw end", time.Minute, func(w *State) { w.BackupJob = job(withResult(ownResult)) }, "Complete Complete", ""},
-		{"lacks what was acknowledged before it", time.Minute, func(w *State) { w.BackupJob, w.AppliedIndexAtStart = job(withResult(lateResult)), 303 }, "Failed Behind !", "ends at Raft index 2, but the cluster had applied index 303"},
-		{"is complete by such an attempt, on a node whose clock is behind", time.Minute, func(w *State) { w.BackupJob, w.HasUniqueArtifactPath = job(withResult(olderResult)), true }, "Complete Complete", ""},
-		{"has the name of another", time.Minute, func(w *State) { w.BackupJob = job(withResult(olderResult)) }, "Failed AlreadyExists !", "there is a backup; use another backup name"},
-		{"has the name of something else", time.Minute, func(w *State) { w.BackupJob = job(withResult(otherThing)) }, "Failed AlreadyExists !", ""},
+		{"is complete", time.Minute, func(w *State) {
+			w.BackupJob = job(withResult(goodResult))
+		}, "Complete Complete", "3 keys at revision 7, 99 bytes"},
+		{"is complete by an attempt that nobody saw end", time.Minute, func(w *State) {
+			w.BackupJob = job(withResult(ownResult))
+		}, "Complete Complete", ""},
+		{"lacks what was acknowledged before it", time.Minute, func(w *State) {
+			w.BackupJob, w.AppliedIndexAtStart = job(withResult(lateResult)), 303
+		}, "Failed Behind !", "ends at Raft index 2, but the cluster had applied index 303"},
+		{"is complete by such an attempt, on a node whose clock is behind", time.Minute, func(w *State) {
+			w.BackupJob, w.HasUniqueArtifactPath = job(withResult(olderResult)), true
+		}, "Complete Complete", ""},
+		{"has the name of another", time.Minute, func(w *State) {
+			w.BackupJob = job(withResult(olderResult))
+		}, "Failed AlreadyExists !", "there is a backup; use another backup name"},
+		{"has the name of something else", time.Minute, func(w *State) {
+			w.BackupJob = job(withResult(otherThing))
+		}, "Failed AlreadyExists !", ""},
 		{"has lost its result", time.Minute, func(w *State) { w.BackupJob = job(complete) }, "DropTake ResultLost", ""},
 		{"waits for its lost Job to go", time.Minute, func(w *State) { w.BackupJob = job(complete, terminating) }, "JobDeleted", ""},
-		{"tries again", time.Minute, func(w *State) { w.BackupJob = job(withFailure("DestinationFull")) }, "Retrying ! wake 1h0m0s", "DestinationFull: it is so; retrying"},
+		{"tries again", time.Minute, func(w *State) {
+			w.BackupJob = job(withFailure("DestinationFull"))
+		}, "Retrying ! wake 1h0m0s", "DestinationFull: it is so; retrying"},
 		{"has tried often enough", time.Minute, func(w *State) {
 			w.BackupJob = job(withFailure("DestinationFull"), withJobFailed("BackoffLimitExceeded"))
 		}, "Failed DestinationFull !", "it is so"},
-		{"knows what no second try mends", time.Minute, func(w *State) { w.BackupJob = job(withFailure("DestinationReadOnly")) }, "Failed DestinationReadOnly !", "it is so"},
-		{"took too long", time.Hour, func(w *State) { w.BackupJob = job(withJobFailed("DeadlineExceeded"), unschedulable) }, "Failed DeadlineExceeded !", "(1h0m0s); no node has room"},
-		{"took too long, and nobody says so", 62 * time.Minute, func(w *State) { w.BackupJob = job(withFailure("Unreachable")) }, "Failed DeadlineExceeded !", "(1h0m0s); last attempt: it is so"},
-		{"has lost its pods", time.Minute, func(w *State) { w.BackupJob = job(withJobFailed("BackoffLimitExceeded")) }, "Failed JobFailed !", "The backup Job failed (BackoffLimitExceeded)"},
-		{"failed where it could not run", time.Minute, func(w *State) { w.BackupJob = job(withJobFailed("BackoffLimitExceeded"), unschedulable) }, "Failed Unschedulable !", ""},
+		{"knows what no second try mends", time.Minute, func(w *State) {
+			w.BackupJob = job(withFailure("DestinationReadOnly"))
+		}, "Failed DestinationReadOnly !", "it is so"},
+		{"took too long", time.Hour, func(w *State) {
+			w.BackupJob = job(withJobFailed("DeadlineExceeded"), unschedulable)
+		}, "Failed DeadlineExceeded !", "(1h0m0s); no node has room"},
+		{"took too long, and nobody says so", 62 * time.Minute, func(w *State) {
+			w.BackupJob = job(withFailure("Unreachable"))
+		}, "Failed DeadlineExceeded !", "(1h0m0s); last attempt: it is so"},
+		{"has lost its pods", time.Minute, func(w *State) {
+			w.BackupJob = job(withJobFailed("BackoffLimitExceeded"))
+		}, "Failed JobFailed !", "The backup Job failed (BackoffLimitExceeded)"},
+		{"failed where it could not run", time.Minute, func(w *State) {
+			w.BackupJob = job(withJobFailed("BackoffLimitExceeded"), unschedulable)
+		}, "Failed Unschedulable !", ""},
 
 		{"clears up", time.Minute, func(w *State) { w.Outcome, w.BackupJob = OutcomeComplete, job(complete) }, "DropTake Complete", ""},
-		{"keeps what a failed one logged", time.Minute, func(w *State) { w.Outcome, w.BackupJob = OutcomeFailed, job(withJobFailed("x")) }, "", ""},
-		{"stops what would try again", time.Minute, func(w *State) { w.Outcome, w.BackupJob = OutcomeFailed, job() }, "DropTake Failed", ""},
+		{"keeps what a failed one logged", time.Minute, func(w *State) {
+			w.Outcome, w.BackupJob = OutcomeFailed, job(withJobFailed("x"))
+		}, "", ""},
+		{"stops what would try again", time.Minute, func(w *State) {
+			w.Outcome, w.BackupJob = OutcomeFailed, job()
+		}, "DropTake Failed", ""},
 		{"stays", time.Hour, func(w *State) { w.Outcome = OutcomeComplete }, "", ""},
-		{"stays for its time", time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeComplete, epoch, &ttl }, "wake 9m0s", ""},
+		{"stays for its time", time.Minute, func(w *State) {
+			w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeComplete, epoch, &ttl
+		}, "wake 9m0s", ""},
 		{"stays for its time if the clock was behind when it ended", time.Minute, func(w *State) {
 			w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeComplete, epoch.Add(-24*time.Hour), &ttl
 		}, "wake 9m0s", ""},
 		{"stays while it is restored", 10 * time.Minute, func(w *State) {
 			w.Outcome, w.FinishedAt, w.TTLAfterFinished, w.NeededByRestore = OutcomeComplete, epoch, &ttl, true
 		}, "wake 1m0s", ""},
-		{"goes after its time", 10 * time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeFailed, epoch, &ttl }, "DeleteBackup TTLExpired", ""},
+		{"goes after its time", 10 * time.Minute, func(w *State) {
+			w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeFailed, epoch, &ttl
+		}, "DeleteBackup TTLExpired", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := stateAtAge(tc.age)
@@ -152,29 +192,53 @@ func TestNextDuringDeletion(t *testing.T) {
 			w.Outcome, w.BackupJob = OutcomeFailed, job(withResult(olderResult), withJobFailed("x"), terminating)
 		}, "DeletingArtifact wake 15m0s", ""},
 		{"of a failed one stops its Job", 0, func(w *State) { failed(w); w.BackupJob = job(withJobFailed("x")) }, "DropTake Deleting", ""},
-		{"of a failed one removes what a killed try may have left", 0, func(w *State) { failed(w); w.HasOtherCompleteBackup = false }, "CreateDelete DeletingArtifact", ""},
-		{"of a failed one that is complete all the same", time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(withFailure(v1alpha1.ReasonCommandAlreadyExists)) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"of a failed one is done", time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
-		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(withFailure("Unreachable")) }, "DropFinalizer ArtifactLeft !", "could not be deleted"},
+		{"of a failed one removes what a killed try may have left", 0, func(w *State) {
+			failed(w)
+			w.HasOtherCompleteBackup = false
+		}, "CreateDelete DeletingArtifact", ""},
+		{"of a failed one that is complete all the same", time.Minute, func(w *State) {
+			failed(w)
+			w.ArtifactDeleteJob = job(withFailure(v1alpha1.ReasonCommandAlreadyExists))
+		}, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"of a failed one is done", time.Minute, func(w *State) {
+			failed(w)
+			w.ArtifactDeleteJob = job(complete)
+		}, "DropFinalizer ArtifactDeleted", ""},
+		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *State) {
+			failed(w)
+			w.ArtifactDeleteJob = job(withFailure("Unreachable"))
+		}, "DropFinalizer ArtifactLeft !", "could not be deleted"},
 		{"stops the Job", 0, func(w *State) { w.BackupJob = job() }, "DropTake Deleting", ""},
-		{"waits for it to stop", time.Minute, func(w *State) { w.BackupJob = job(terminating) }, "DeletingArtifact wake 14m0s", "Waiting for the backup Job to stop"},
+		{"waits for it to stop", time.Minute, func(w *State) {
+			w.BackupJob = job(terminating)
+		}, "DeletingArtifact wake 14m0s", "Waiting for the backup Job to stop"},
 		{"but not for ever", 15 * time.Minute, func(w *State) { w.BackupJob = job(terminating) }, "DropFinalizer JobStopping !", ""},
-		{"just when it was complete", time.Minute, func(w *State) { w.BackupJob = job(withResult(goodResult)) }, "CreateDelete DeletingArtifact", ""},
+		{"just when it was complete", time.Minute, func(w *State) {
+			w.BackupJob = job(withResult(goodResult))
+		}, "CreateDelete DeletingArtifact", ""},
 		{"of a complete one", 10 * time.Second, done, "CreateDelete DeletingArtifact", ""},
 		{"waits for others that are deleted by the same command", time.Second, done, "DeletingArtifact wake 9s", ""},
-		{"of all leaves their artifacts", time.Minute, func(w *State) { done(w); w.HasOtherCompleteBackup = false }, "DropFinalizer ArtifactLeft !", "has no other complete backup"},
+		{"of all leaves their artifacts", time.Minute, func(w *State) {
+			done(w)
+			w.HasOtherCompleteBackup = false
+		}, "DropFinalizer ArtifactLeft !", "has no other complete backup"},
 		{"leaves what may be another cluster's", time.Minute, func(w *State) {
 			done(w)
 			w.MayBelongToOtherCluster, w.FinishedAt, w.TTLAfterFinished = true, epoch, &ttl
 		}, "DropFinalizer ArtifactLeft !", "not from the current cluster"},
-		{"of the last one goes on once it has begun", time.Minute, func(w *State) { done(w); w.HasOtherCompleteBackup, w.ArtifactDeleteJob = false, job() }, "DeletingArtifact wake 14m0s", ""},
+		{"of the last one goes on once it has begun", time.Minute, func(w *State) {
+			done(w)
+			w.HasOtherCompleteBackup, w.ArtifactDeleteJob = false, job()
+		}, "DeletingArtifact wake 14m0s", ""},
 		{"of the last one after its time", time.Minute, func(w *State) {
 			done(w)
-			w.HasOtherCompleteBackup, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl), &ttl
+			w.HasOtherCompleteBackup, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished =
+				false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl), &ttl
 		}, "CreateDelete DeletingArtifact", ""},
 		{"of the last one before its time", time.Minute, func(w *State) {
 			done(w)
-			w.HasOtherCompleteBackup, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl+1), &ttl
+			w.HasOtherCompleteBackup, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished =
+				false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl+1), &ttl
 		}, "DropFinalizer ArtifactLeft !", ""},
 		{"of the last one by a clock that is ahead", 14 * time.Minute, func(w *State) {
 			done(w)
@@ -186,20 +250,51 @@ func TestNextDuringDeletion(t *testing.T) {
 		}, "DropFinalizer ArtifactLeft !", ""},
 		{"of a volume that is gone", 0, func(w *State) { done(w); w.DestinationPVCDeleted = true }, "DropFinalizer ClaimGone", ""},
 		{"goes on", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job() }, "DeletingArtifact wake 14m0s", ""},
-		{"is tried again", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure("Unreachable")) }, "DeletingArtifact wake 14m0s", "it is so"},
-		{"cannot be tried", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(unschedulable) }, "DeletingArtifact wake 14m0s", "no node has room"},
-		{"is done", 0, func(w *State) { done(w); w.ArtifactDeleteJob = job(withResult(`{"ok":true}`)) }, "DropFinalizer ArtifactDeleted", ""},
-		{"is done, and its result lost", 0, func(w *State) { done(w); w.ArtifactDeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
-		{"was done by somebody else", 0, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure(v1alpha1.ReasonCommandNotFound)) }, "DropFinalizer ArtifactDeleted", ""},
-		{"gives up", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure("Unreachable"), withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"finds another cluster's artifact", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure("WrongCluster")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"gives up without a word", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "the Job failed: x"},
-		{"takes too long", 15 * time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(unschedulable) }, "DropFinalizer ArtifactLeft !", "no node has room"},
-		{"could never be tried", 15 * time.Minute, done, "DropFinalizer ArtifactLeft !", "the deletion timed out before its Job could be created"},
+		{"is tried again", time.Minute, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(withFailure("Unreachable"))
+		}, "DeletingArtifact wake 14m0s", "it is so"},
+		{"cannot be tried", time.Minute, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(unschedulable)
+		}, "DeletingArtifact wake 14m0s", "no node has room"},
+		{"is done", 0, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(withResult(`{"ok":true}`))
+		}, "DropFinalizer ArtifactDeleted", ""},
+		{"is done, and its result lost", 0, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(complete)
+		}, "DropFinalizer ArtifactDeleted", ""},
+		{"was done by somebody else", 0, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(withFailure(v1alpha1.ReasonCommandNotFound))
+		}, "DropFinalizer ArtifactDeleted", ""},
+		{"gives up", time.Minute, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(withFailure("Unreachable"), withJobFailed("x"))
+		}, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"finds another cluster's artifact", time.Minute, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(withFailure("WrongCluster"))
+		}, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"gives up without a word", time.Minute, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(withJobFailed("x"))
+		}, "DropFinalizer ArtifactLeft !", "the Job failed: x"},
+		{"takes too long", 15 * time.Minute, func(w *State) {
+			done(w)
+			w.ArtifactDeleteJob = job(unschedulable)
+		}, "DropFinalizer ArtifactLeft !", "no node has room"},
+		{
+			"could never be tried", 15 * time.Minute, done, "DropFinalizer ArtifactLeft !",
+			"the deletion timed out before its Job could be created",
+		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := stateAtAge(tc.age)
-			w.Deleting, w.DeletionRequestedAt, w.HasFinalizer, w.ShouldDeleteArtifact, w.HasOtherCompleteBackup = true, epoch, true, true, true
+			w.Deleting, w.DeletionRequestedAt, w.HasFinalizer, w.ShouldDeleteArtifact, w.HasOtherCompleteBackup =
+				true, epoch, true, true, true
 			if tc.set != nil {
 				tc.set(&w)
 			}

@@ -14,7 +14,10 @@ import (
 )
 
 // permanentFailureReasons are the failure reasons that a retry cannot fix.
-var permanentFailureReasons = []string{v1alpha1.ReasonCommandInvalidArgument, v1alpha1.ReasonCommandAlreadyExists, v1alpha1.ReasonCommandDestinationReadOnly, v1alpha1.ReasonCommandWrongCluster, v1alpha1.ReasonCommandNewerFormat, v1alpha1.ReasonCommandWrongKey}
+var permanentFailureReasons = []string{
+	v1alpha1.ReasonCommandInvalidArgument, v1alpha1.ReasonCommandAlreadyExists, v1alpha1.ReasonCommandDestinationReadOnly,
+	v1alpha1.ReasonCommandWrongCluster, v1alpha1.ReasonCommandNewerFormat, v1alpha1.ReasonCommandWrongKey,
+}
 
 // maxJobMessageBytes limits how much of a Job's message is copied into conditions and events.
 const maxJobMessageBytes = 1024
@@ -85,7 +88,9 @@ func ParseJobResult(message string) (*JobResult, error) {
 	if err := json.Unmarshal([]byte(message), &w); err != nil {
 		return nil, fmt.Errorf("decode the Job's result: %w", err)
 	}
-	r := &JobResult{Succeeded: w.Succeeded, Reason: sanitizeReason(w.Reason), Message: truncateMessage(w.Message), RestoredRevision: w.RestoredRevision}
+	r := &JobResult{
+		Succeeded: w.Succeeded, Reason: sanitizeReason(w.Reason), Message: truncateMessage(w.Message), RestoredRevision: w.RestoredRevision,
+	}
 	if w.Succeeded {
 		r.Reason = ""
 	}
@@ -93,7 +98,9 @@ func ParseJobResult(message string) (*JobResult, error) {
 		r.Manifest, r.BackupCreatedAt = w.Manifest.toAPIManifest(), w.Manifest.CreatedAt
 	}
 	if u := w.RecoveryPoint; u != nil {
-		r.RecoveryPoint = &v1alpha1.Moment{Time: metav1.NewMicroTime(u.Time.Truncate(time.Microsecond)), Keyspace: u.Keyspace, Revision: u.Revision}
+		r.RecoveryPoint = &v1alpha1.Moment{
+			Time: metav1.NewMicroTime(u.Time.Truncate(time.Microsecond)), Keyspace: u.Keyspace, Revision: u.Revision,
+		}
 		r.SupportsTimeAndRevisionTarget = u.SupportsTimeAndRevisionTarget
 	}
 	return r, nil

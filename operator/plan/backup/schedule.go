@@ -107,7 +107,9 @@ type ScheduleDecision struct {
 
 // NextForSchedule returns the next step for a MetaStoreBackupSchedule.
 func NextForSchedule(w ScheduleState) ScheduleDecision {
-	d := ScheduleDecision{LastScheduledAt: w.lastScheduledTime(), LastHandledBackupNow: w.LastHandledBackupNow, LastGapBackupName: w.LastGapBackupName}
+	d := ScheduleDecision{
+		LastScheduledAt: w.lastScheduledTime(), LastHandledBackupNow: w.LastHandledBackupNow, LastGapBackupName: w.LastGapBackupName,
+	}
 	if !w.Suspended {
 		d.RequeueAt = w.Cron.Next(w.Now)
 	}
@@ -123,7 +125,8 @@ func NextForSchedule(w ScheduleState) ScheduleDecision {
 	}
 	if due := w.pendingScheduledTime(); !due.IsZero() {
 		if name := w.backupNameAt(due); !w.hasBackup(name) {
-			if d = w.planBackupCreation(d, name, v1alpha1.ReasonScheduled, fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
+			if d = w.planBackupCreation(d, name, v1alpha1.ReasonScheduled,
+				fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
 				d.ScheduledAt, d.LastScheduledAt = due, due
 			}
 			return d
@@ -146,7 +149,8 @@ func (w ScheduleState) planBackupAfterArchiveGap(d ScheduleDecision) ScheduleDec
 	}
 	if !w.hasBackup(name) {
 		w.ReplaceRunningBackup = false
-		if d = w.planBackupCreation(d, name, "Gap", "The change archive has a gap, so an immediate backup is needed"); d.Action != CreateBackup {
+		if d = w.planBackupCreation(d, name, "Gap",
+			"The change archive has a gap, so an immediate backup is needed"); d.Action != CreateBackup {
 			return d
 		}
 	}
@@ -222,7 +226,8 @@ func (w *ScheduleState) planBackupCreation(d ScheduleDecision, name, reason, why
 		switch {
 		case !m.isRunning():
 		case w.ReplaceRunningBackup:
-			d.Action, d.BackupName, d.BackupUID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced", fmt.Sprintf("%s; replacing backup %s, which is still running", why, m.Name)
+			d.Action, d.BackupName, d.BackupUID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced",
+				fmt.Sprintf("%s; replacing backup %s, which is still running", why, m.Name)
 			return d
 		default:
 			d.Reason, d.Message = "Forbidden", fmt.Sprintf("%s; waiting for backup %s to finish", why, m.Name)
@@ -238,7 +243,8 @@ func (w *ScheduleState) planBackupCreation(d ScheduleDecision, name, reason, why
 func (w *ScheduleState) nextBackupToPrune() (*ScheduledBackup, string) {
 	complete, failedBackups := w.backupsNotInFuture(OutcomeComplete), w.backupsNotInFuture(OutcomeFailed)
 	if len(failedBackups) > maxFailedBackups {
-		return &failedBackups[len(failedBackups)-1], fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", maxFailedBackups)
+		return &failedBackups[len(failedBackups)-1],
+			fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", maxFailedBackups)
 	}
 	if w.Retention == nil {
 		return nil, ""
@@ -293,7 +299,9 @@ func (w *ScheduleState) retainedBackupNames(complete []ScheduledBackup) map[stri
 	}
 	// Ignore the extra backups taken after gaps in the change archive. They can be frequent, and must not
 	// cause older backups to be pruned.
-	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+archiveGapBackupNameInfix) })
+	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool {
+		return strings.HasPrefix(m.Name, w.Name+archiveGapBackupNameInfix)
+	})
 	for _, newest := range [][]ScheduledBackup{complete, planned} {
 		for _, m := range newest[:min(len(newest), max(1, r.KeepLast, r.MinKeep))] {
 			keep[m.Name] = true
@@ -343,7 +351,8 @@ func CheckFreshness(w ScheduleState) Freshness {
 	complete := w.backupsNotInFuture(OutcomeComplete)
 	due := w.Cron.LatestTimeBetween(w.CreatedAt, w.Now)
 	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && (len(complete) == 0 || complete[0].timestampForRetention().Before(due)) {
-		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup still has time to finish, so check the previous one
+		// The latest scheduled backup still has time to finish, so check the previous one.
+		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second))
 	}
 	last := newestPerCluster(complete)
 	switch {
@@ -353,12 +362,19 @@ func CheckFreshness(w ScheduleState) Freshness {
 				"kept until you delete it",
 			last[0].Name, w.Name, last[1].Name)}
 	case len(complete) > 0 && !complete[0].timestampForRetention().Before(due):
-		return Freshness{BackupExpected: true, UpToDate: true, Reason: v1alpha1.ReasonBackupCurrent, Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
+		return Freshness{
+			BackupExpected: true, UpToDate: true, Reason: v1alpha1.ReasonBackupCurrent,
+			Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name),
+		}
 	case due.IsZero():
 		return Freshness{Reason: "NotDueYet", Message: fmt.Sprintf("No backup of schedule %s is due yet", w.Name)}
 	}
-	c := Freshness{BackupExpected: true, Reason: v1alpha1.ReasonScheduledBackupMissing, Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
-	if failedBackups := w.backupsNotInFuture(OutcomeFailed); len(failedBackups) > 0 && !failedBackups[0].timestampForRetention().Before(due) {
+	c := Freshness{
+		BackupExpected: true, Reason: v1alpha1.ReasonScheduledBackupMissing,
+		Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339)),
+	}
+	if failedBackups := w.backupsNotInFuture(OutcomeFailed); len(failedBackups) > 0 &&
+		!failedBackups[0].timestampForRetention().Before(due) {
 		c.Reason = v1alpha1.ReasonScheduledBackupFailed
 		c.Message += fmt.Sprintf("; backup %s failed: %s", failedBackups[0].Name, failedBackups[0].FailureReason)
 	}

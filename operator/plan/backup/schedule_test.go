@@ -32,7 +32,10 @@ func newScheduleSim(t *testing.T, line, zone, start string) *scheduleSim {
 		t.Fatal(err)
 	}
 	now := at(t, start)
-	return &scheduleSim{t: t, finishAt: map[string]time.Time{}, w: ScheduleState{Name: "s", Now: now, CreatedAt: now, Cron: table, BackupTimeout: time.Hour}}
+	return &scheduleSim{
+		t: t, finishAt: map[string]time.Time{},
+		w: ScheduleState{Name: "s", Now: now, CreatedAt: now, Cron: table, BackupTimeout: time.Hour},
+	}
 }
 
 func at(t *testing.T, text string) time.Time {
@@ -56,7 +59,8 @@ func (c *scheduleSim) settle() ScheduleDecision {
 			}
 		}
 		d := NextForSchedule(c.w)
-		c.w.LastScheduledAt, c.w.LastHandledBackupNow, c.w.LastGapBackupName = d.LastScheduledAt, d.LastHandledBackupNow, d.LastGapBackupName
+		c.w.LastScheduledAt, c.w.LastHandledBackupNow, c.w.LastGapBackupName =
+			d.LastScheduledAt, d.LastHandledBackupNow, d.LastGapBackupName
 		switch d.Action {
 		case CreateBackup:
 			c.created = append(c.created, strings.TrimPrefix(d.BackupName, "s-"))
@@ -307,7 +311,8 @@ func TestRetentionAfterALostCluster(t *testing.T) {
 		t.Errorf("left are %q", got)
 	}
 	got := CheckFreshness(c.w)
-	if !got.UpToDate || got.Reason != v1alpha1.ReasonClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
+	if !got.UpToDate || got.Reason != v1alpha1.ReasonClusterChanged ||
+		!strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
 		t.Errorf("says %+v", got)
 	}
 }
@@ -335,7 +340,8 @@ func TestLastGoodBackupIsKept(t *testing.T) {
 	for range 200 {
 		c := newScheduleSim(t, fmt.Sprintf("%d */%d * * *", random.IntN(60), 1+random.IntN(12)), "America/New_York", "2026-10-01T00:00:00Z")
 		c.w.Retention = &RetentionPolicy{
-			KeepLast: random.IntN(3), KeepDaily: random.IntN(3), KeepWeekly: random.IntN(2), KeepMonthly: random.IntN(2), MinKeep: random.IntN(3),
+			KeepLast: random.IntN(3), KeepDaily: random.IntN(3), KeepWeekly: random.IntN(2),
+			KeepMonthly: random.IntN(2), MinKeep: random.IntN(3),
 		}
 		c.w.ReplaceRunningBackup, c.duration = random.IntN(2) == 0, time.Duration(random.IntN(300))*time.Minute
 		good := false

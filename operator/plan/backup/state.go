@@ -85,7 +85,10 @@ type Timeouts struct {
 
 // DefaultTimeouts returns the limits used in production.
 func DefaultTimeouts() Timeouts {
-	return Timeouts{MissingObjectTimeout: 5 * time.Minute, ArtifactDeletionTimeout: 15 * time.Minute, ArtifactDeletionDelay: 10 * time.Second, DeadlineGracePeriod: time.Minute}
+	return Timeouts{
+		MissingObjectTimeout: 5 * time.Minute, ArtifactDeletionTimeout: 15 * time.Minute,
+		ArtifactDeletionDelay: 10 * time.Second, DeadlineGracePeriod: time.Minute,
+	}
 }
 
 // Outcome is the result of a finished backup. It is empty while the backup is unfinished.

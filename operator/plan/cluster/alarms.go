@@ -51,7 +51,8 @@ func planCorruptMemberRemoval(w *State) *Decision {
 		if a.Type == v1alpha1.AlarmCorrupt {
 			s := newStep(DisarmAlarm, -1)
 			s.Alarm = a
-			return stepDecision(opReplaceMember, -1, s, v1alpha1.ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.MemberID))
+			return stepDecision(opReplaceMember, -1, s, v1alpha1.ReasonDataCorrupt,
+				"disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.MemberID))
 		}
 	}
 	return nil
@@ -63,10 +64,12 @@ func planCorruptMemberRemoval(w *State) *Decision {
 func (w *State) replaceCorruptMember(m Member, corrupt map[MemberID]bool) *Decision {
 	switch {
 	case m.Ordinal < 0:
-		return w.waitWithTimeout(opReplaceMember, -1, 0, v1alpha1.ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
-			"operator; remove it manually", uint64(m.ID))
+		return w.waitWithTimeout(opReplaceMember, -1, 0, v1alpha1.ReasonDataCorrupt,
+			"member %x has inconsistent data but is not managed by the "+
+				"operator; remove it manually", uint64(m.ID))
 	case w.Spec.Repair.ManualOnly:
-		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, v1alpha1.ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
+		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, v1alpha1.ReasonDataCorrupt,
+			"the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
 	}
 	if m.IsLeader {
 		for _, transferee := range w.Members {
@@ -75,10 +78,12 @@ func (w *State) replaceCorruptMember(m Member, corrupt map[MemberID]bool) *Decis
 			}
 			s := newStep(MoveLeader, transferee.Ordinal)
 			s.MemberID = transferee.ID
-			return stepDecision(opReplaceMember, m.Ordinal, s, v1alpha1.ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, transferee.Ordinal)
+			return stepDecision(opReplaceMember, m.Ordinal, s, v1alpha1.ReasonDataCorrupt,
+				"the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, transferee.Ordinal)
 		}
 	}
-	return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
+	return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonDataCorrupt,
+		"the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
 }
 
 // planNoSpaceRecovery handles a NOSPACE alarm. It compacts the revision history, which deletes no keys,
@@ -107,12 +112,15 @@ func planNoSpaceRecovery(w *State) *Decision {
 	disarm := newStep(DisarmAlarm, -1)
 	disarm.Alarm = *alarm
 	if len(full) == 0 {
-		return stepDecision(opReclaimSpace, -1, disarm, v1alpha1.ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
+		return stepDecision(opReclaimSpace, -1, disarm, v1alpha1.ReasonNoSpace,
+			"disarming the NOSPACE alarm: all members are below their quota")
 	}
 	for _, m := range full {
-		if !m.HistoryCompacted && !w.IsReadOnly && !w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonCompactingHistory, v1alpha1.ReasonDefragPending, v1alpha1.ReasonDefragmenting) {
-			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), v1alpha1.ReasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
-				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
+		if !m.HistoryCompacted && !w.IsReadOnly &&
+			!w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonCompactingHistory, v1alpha1.ReasonDefragPending, v1alpha1.ReasonDefragmenting) {
+			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal),
+				v1alpha1.ReasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
+					"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
 			d.ReasonIfStepFails = "CompactionFailed" // keeps the next reconcile from assuming that the compaction succeeded
 			return d
 		}
@@ -128,7 +136,8 @@ func planNoSpaceRecovery(w *State) *Decision {
 			return w.planQuotaIncrease(m)
 		}
 	}
-	return stepDecision(opReclaimSpace, -1, disarm, v1alpha1.ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
+	return stepDecision(opReclaimSpace, -1, disarm, v1alpha1.ReasonNoSpace,
+		"disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
 }
 
 // isInNoSpaceRecoveryPhase reports whether the status shows one of the given steps of recovering from a
@@ -167,13 +176,15 @@ func (w *State) defragmentNextMember(full []Member) *Decision {
 		const message = "defragmenting member %d to reclaim unused space (database size: %d bytes)"
 		switch isCurrent := m.Ordinal == o.MemberOrdinal && w.Now.Before(until); {
 		case pending && isCurrent:
-			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(DefragmentMember, m.Ordinal), v1alpha1.ReasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
+			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(DefragmentMember, m.Ordinal),
+				v1alpha1.ReasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
 			d.ReasonIfStepFails = v1alpha1.ReasonDefragPending
 			return d
 		case started && isCurrent:
 			return waitDecision(opReclaimSpace, m.Ordinal, until, v1alpha1.ReasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
 		case !pending && !started || m.Ordinal > o.MemberOrdinal:
-			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, w.Limits.DefragmentTimeout, v1alpha1.ReasonDefragPending, message, m.Ordinal, m.DBSizeBytes)
+			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, w.Limits.DefragmentTimeout,
+				v1alpha1.ReasonDefragPending, message, m.Ordinal, m.DBSizeBytes)
 		}
 	}
 	return nil
@@ -194,7 +205,8 @@ func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 		return nil, true
 	}
 	if ordinal, ok := w.expandingVolumeOrdinal(); ok && !w.VolumesByOrdinal[ordinal].ExpansionStuck {
-		return w.waitWithTimeout(opGrowStorage, ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonVolumeExpanding, "waiting for the volume of member %d to be expanded", ordinal), true
+		return w.waitWithTimeout(opGrowStorage, ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonVolumeExpanding,
+			"waiting for the volume of member %d to be expanded", ordinal), true
 	}
 	return nil, false
 }
@@ -243,5 +255,6 @@ func (w *State) expandingVolumeOrdinal() (ordinal int, ok bool) {
 func (w *State) expandVolumesTo(ordinal int, bytes int64, reason string) *Decision {
 	s := newStep(ExpandPVC, ordinal)
 	s.VolumeSizeBytes = bytes
-	return stepDecision(opGrowStorage, ordinal, s, reason, "expanding the volumes from %d to %d bytes because they are too small", w.Spec.VolumeSizeBytes, bytes)
+	return stepDecision(opGrowStorage, ordinal, s, reason,
+		"expanding the volumes from %d to %d bytes because they are too small", w.Spec.VolumeSizeBytes, bytes)
 }

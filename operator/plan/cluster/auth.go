@@ -38,7 +38,8 @@ func (w *State) awaitCredentials() *Decision {
 	case w.Auth.ProblemMessage != "":
 		return w.waitWithTimeout(opReconcileObjects, -1, 0, w.Auth.ProblemReason, "%s", w.Auth.ProblemMessage)
 	}
-	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonCredentialsMissing, "waiting for the root password")
+	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout,
+		v1alpha1.ReasonCredentialsMissing, "waiting for the root password")
 }
 
 // reportRejectedCredentials reports the case where the membership is unknown because the members reject the
@@ -58,9 +59,11 @@ func planAuthChanges(w *State) *Decision {
 	case !a.StatusKnown, w.IsReadOnly:
 		return nil
 	case a.EnabledInSpec && a.PasswordAvailable && !a.Enabled:
-		return stepDecision(opReconcileObjects, -1, newStep(EnableAuth, -1), v1alpha1.ReasonAuthDiffers, "enabling authentication with the root password from the Secret")
+		return stepDecision(opReconcileObjects, -1, newStep(EnableAuth, -1), v1alpha1.ReasonAuthDiffers,
+			"enabling authentication with the root password from the Secret")
 	case a.EnabledInSpec && a.PasswordAvailable && a.PasswordAccepted && !a.PasswordUpToDate:
-		return stepDecision(opReconcileObjects, -1, newStep(ChangeRootPassword, -1), v1alpha1.ReasonPasswordDiffers, "updating the root password to match the Secret")
+		return stepDecision(opReconcileObjects, -1, newStep(ChangeRootPassword, -1), v1alpha1.ReasonPasswordDiffers,
+			"updating the root password to match the Secret")
 	case !a.EnabledInSpec && a.EnabledByOperator && a.PasswordAccepted:
 		return stepDecision(opReconcileObjects, -1, newStep(DisableAuth, -1), v1alpha1.ReasonAuthDiffers, "disabling authentication")
 	}

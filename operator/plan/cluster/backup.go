@@ -61,15 +61,19 @@ func planClusterFinalizer(w *State) *Decision {
 	case w.HasFinalizer == desired:
 		return nil
 	case w.HasFinalizer:
-		return stepDecision(opReconcileObjects, -1, newStep(RemoveClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "removing the cluster's finalizer because the volumes are retained on deletion")
+		return stepDecision(opReconcileObjects, -1, newStep(RemoveClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy,
+			"removing the cluster's finalizer because the volumes are retained on deletion")
 	case w.Spec.BackupThenDelete:
-		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "adding a finalizer so that the cluster is backed up before deletion")
+		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy,
+			"adding a finalizer so that the cluster is backed up before deletion")
 	case w.KeyspaceBackups.needsFinalizer(false):
-		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "adding a finalizer so that cluster deletion waits for the "+
-			"final backups of its keyspaces")
+		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy,
+			"adding a finalizer so that cluster deletion waits for the "+
+				"final backups of its keyspaces")
 	}
-	return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy, "adding a finalizer so that the operator can clean up the "+
-		"volumes when the cluster is deleted")
+	return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), v1alpha1.ReasonDeletionPolicy,
+		"adding a finalizer so that the operator can clean up the "+
+			"volumes when the cluster is deleted")
 }
 
 // planPVCFinalizers adds finalizers to the PVCs if the cluster or one of its keyspaces needs a final backup.
@@ -79,20 +83,23 @@ func planPVCFinalizers(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		switch v := w.VolumesByOrdinal[ordinal]; {
 		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.podHoldsLastDataCopy(ordinal):
-			return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), v1alpha1.ReasonReleasingVolume, "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
+			return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal),
+				v1alpha1.ReasonReleasingVolume, "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
 		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.needsFinalizer(v.HasFinalizer)):
 			continue
 		case v.HasFinalizer:
 			return w.removePVCFinalizer(ordinal)
 		}
-		return stepDecision(opReconcileObjects, ordinal, newStep(AddPVCFinalizer, ordinal), v1alpha1.ReasonDeletionPolicy, "adding a finalizer that keeps the PVC of ordinal "+
-			"%d until its data is backed up", ordinal)
+		return stepDecision(opReconcileObjects, ordinal, newStep(AddPVCFinalizer, ordinal),
+			v1alpha1.ReasonDeletionPolicy, "adding a finalizer that keeps the PVC of ordinal "+
+				"%d until its data is backed up", ordinal)
 	}
 	return nil
 }
 
 func (w *State) removePVCFinalizer(ordinal int) *Decision {
-	return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), v1alpha1.ReasonDeletionPolicy, "removing the backup finalizer from the PVC of ordinal %d", ordinal)
+	return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal),
+		v1alpha1.ReasonDeletionPolicy, "removing the backup finalizer from the PVC of ordinal %d", ordinal)
 }
 
 // planFinalBackup delays the deletion of a cluster until its final backup is complete. The deletion proceeds
@@ -113,7 +120,8 @@ func planFinalBackup(w *State) *Decision {
 	case w.NamespaceDeleting:
 		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonNamespaceDeleted,
 			"cannot take the final backup because the namespace is being deleted, so the volumes are retained; if you need the data, "+
-				"set the reclaim policy of their PersistentVolumes to Retain; then set spec.deletionPolicy to Delete to let the deletion continue")
+				"set the reclaim policy of their PersistentVolumes to Retain; "+
+				"then set spec.deletionPolicy to Delete to let the deletion continue")
 	case len(w.PodsByOrdinal) == 0:
 		// The cluster has no pods because it is hibernated, or because foreground cascading deletion has
 		// already removed them.
@@ -121,7 +129,8 @@ func planFinalBackup(w *State) *Decision {
 			"deletion is blocked because no member is running to take the final backup from; set spec.deletionPolicy to Retain to "+
 				"delete the cluster and keep its volumes, or to Delete to delete both")
 	case b.State == BackupMissing:
-		return stepDecision(opDeleteCluster, -1, createBackupStep(b), v1alpha1.ReasonAwaitingFinalBackup, "taking a final backup before deleting the cluster")
+		return stepDecision(opDeleteCluster, -1, createBackupStep(b), v1alpha1.ReasonAwaitingFinalBackup,
+			"taking a final backup before deleting the cluster")
 	case b.State == BackupRunning:
 		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, v1alpha1.ReasonAwaitingFinalBackup,
 			"waiting for backup %s before deleting the cluster: %s", b.Name, b.StatusMessage)
@@ -164,9 +173,11 @@ func (w *State) awaitPreUpdateBackup(m Member) *Decision {
 	case b == nil || b.State == BackupComplete:
 		return nil
 	case b.State == BackupMissing:
-		return stepDecision(opRollingUpdate, m.Ordinal, createBackupStep(b), v1alpha1.ReasonPreUpdateBackup, "taking a backup before updating the members' image")
+		return stepDecision(opRollingUpdate, m.Ordinal, createBackupStep(b), v1alpha1.ReasonPreUpdateBackup,
+			"taking a backup before updating the members' image")
 	case b.State == BackupRunning:
-		return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.BackupTimeout, v1alpha1.ReasonPreUpdateBackup, "waiting for backup %s before updating the members' image: %s", b.Name, b.StatusMessage)
+		return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.BackupTimeout, v1alpha1.ReasonPreUpdateBackup,
+			"waiting for backup %s before updating the members' image: %s", b.Name, b.StatusMessage)
 	}
 	return waitDecision(opRollingUpdate, m.Ordinal, w.Now, v1alpha1.ReasonPreUpdateBackupFailed,
 		"the image update is blocked because backup %s failed: %s; delete that MetaStoreBackup to retry, or remove "+

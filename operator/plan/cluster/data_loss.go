@@ -79,7 +79,8 @@ func (w *State) checkDataLoss(s Step) string {
 		}
 		if slices.Contains(affected, m.Ordinal) {
 			p := w.PodsByOrdinal[m.Ordinal]
-			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating // the member cannot restart anyway, because a new pod cannot mount its deleted PVC
+			// The member cannot restart anyway, because a new pod cannot mount its deleted PVC.
+			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating
 			needsDurableCopy = needsDurableCopy || !stoppedForExpansion && dataFailureReason(p, w.VolumesByOrdinal[m.Ordinal]) == ""
 			continue
 		}
@@ -179,9 +180,12 @@ func (w *State) explainDataLoss(s Step, ordinal, confirmed, others int) string {
 	case !w.MembershipKnown:
 		return summary + "; it is unknown which other members have the data: keep that pod until a majority of the members responds"
 	case confirmed < others:
-		return fmt.Sprintf("%s; only %d of %d other members are known to have the data: bring the rest back first", summary, confirmed, others)
+		return fmt.Sprintf("%s; only %d of %d other members are known to have the data: bring the rest back first",
+			summary, confirmed, others)
 	}
-	return fmt.Sprintf("%s; too few other members have the data: set spec.replicas to %d, and change it back once the member has a new volume", summary, others+3-others%2)
+	return fmt.Sprintf(
+		"%s; too few other members have the data: set spec.replicas to %d, and change it back once the member has a new volume",
+		summary, others+3-others%2)
 }
 
 // DiscardResponsesFromOtherClusters discards the membership and alarms if they came from members of another cluster.

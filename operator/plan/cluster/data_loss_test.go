@@ -240,7 +240,8 @@ func (r *simulator) injectFault() {
 		// The user believes that quorum is permanently lost, and approves a recovery.
 		r.approved = true
 		for other := range 5 {
-			if r.silent[other] = other != ordinal; r.silent[other] && r.hasPod(other) && !r.pods[other].Terminating && r.random.IntN(2) == 0 {
+			if r.silent[other] = other != ordinal; r.silent[other] && r.hasPod(other) && !r.pods[other].Terminating &&
+				r.random.IntN(2) == 0 {
 				r.deletePVC(other)
 			}
 		}
@@ -261,7 +262,8 @@ func (r *simulator) observe() State {
 	set := r.set
 	w := State{
 		Now: r.now, Spec: r.spec, Limits: DefaultLimits(), Bootstrapped: true, StatefulSet: &set, CurrentOperation: r.last,
-		PodsByOrdinal: maps.Clone(r.pods), VolumesByOrdinal: map[int]Volume{}, SurvivorsByOrdinal: map[int]SurvivorRaftState{}, ClusterID: ourCluster, StatusClusterID: ourCluster,
+		PodsByOrdinal: maps.Clone(r.pods), VolumesByOrdinal: map[int]Volume{},
+		SurvivorsByOrdinal: map[int]SurvivorRaftState{}, ClusterID: ourCluster, StatusClusterID: ourCluster,
 	}
 	for ordinal, d := range r.disks {
 		v := d.Volume
@@ -294,7 +296,9 @@ func (r *simulator) observeRecovery(w *State) {
 	w.QuorumRecoveryApproved, w.RecoveryIDInConfigMap = r.approved, r.settings
 	for _, m := range r.members {
 		if d := r.disks[m.Ordinal]; !m.IsLearner && r.serves(m.Ordinal) && (d.MemberID == 0 || d.MemberID == m.ID) {
-			w.SurvivorsByOrdinal[m.Ordinal] = SurvivorRaftState{MemberID: m.ID, LastLogTerm: 1, LastLogIndex: uint64(d.index), CommitIndex: uint64(d.index)}
+			w.SurvivorsByOrdinal[m.Ordinal] = SurvivorRaftState{
+				MemberID: m.ID, LastLogTerm: 1, LastLogIndex: uint64(d.index), CommitIndex: uint64(d.index),
+			}
 		}
 	}
 	for _, ordinal := range slices.Sorted(maps.Keys(r.disks)) {
@@ -406,7 +410,8 @@ func TestNeverLosesTheLastCopy(t *testing.T) {
 		for range 300 {
 			r.tick(t)
 			if slices.ContainsFunc(d.SpecProblems, func(b SpecProblem) bool { return b.Reason == v1alpha1.ReasonUnmanagedMember }) {
-				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // the user removes unmanaged members, as the condition message advises
+				// The user removes unmanaged members, as the condition message advises.
+				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 })
 			}
 			if d = r.reconcile(t, seed, &old); d.Reason == ReasonFullyReconciled && len(d.SpecProblems) == 0 {
 				break
@@ -438,7 +443,8 @@ func (r *simulator) reconcile(t *testing.T, seed uint64, old *State) Decision {
 	w := r.observe()
 	fresh := w
 	if r.random.IntN(3) == 0 {
-		w.PodsByOrdinal, w.VolumesByOrdinal, w.StatefulSet, w.ActiveRecovery = old.PodsByOrdinal, old.VolumesByOrdinal, old.StatefulSet, old.ActiveRecovery
+		w.PodsByOrdinal, w.VolumesByOrdinal, w.StatefulSet, w.ActiveRecovery =
+			old.PodsByOrdinal, old.VolumesByOrdinal, old.StatefulSet, old.ActiveRecovery
 	}
 	*old = fresh
 	d := Next(w)

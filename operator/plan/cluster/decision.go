@@ -162,7 +162,8 @@ func (s Step) String() string {
 // again.
 func (s Step) IsDestructive() bool {
 	switch s.Action {
-	case DeletePod, ForceDeletePod, RemovePodFinalizer, DeletePVC, RemovePVCFinalizer, RemoveClusterFinalizer, RemoveMember, ApplyStatefulSet, PromoteLearner, StartQuorumRecovery, EndQuorumRecovery:
+	case DeletePod, ForceDeletePod, RemovePodFinalizer, DeletePVC, RemovePVCFinalizer, RemoveClusterFinalizer,
+		RemoveMember, ApplyStatefulSet, PromoteLearner, StartQuorumRecovery, EndQuorumRecovery:
 		return true
 	}
 	return false
@@ -260,6 +261,8 @@ func (w *State) waitStartTime(op v1alpha1.OperationType, ordinal int, reason str
 
 // waitWithTimeout returns a decision to wait. The wait becomes overdue once timeout has passed since it was
 // first reported in the status.
-func (w *State) waitWithTimeout(op v1alpha1.OperationType, ordinal int, timeout time.Duration, reason, format string, args ...any) *Decision {
+func (w *State) waitWithTimeout(
+	op v1alpha1.OperationType, ordinal int, timeout time.Duration, reason, format string, args ...any,
+) *Decision {
 	return waitDecision(op, ordinal, w.waitStartTime(op, ordinal, reason).Add(timeout), reason, format, args...)
 }

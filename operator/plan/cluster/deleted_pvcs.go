@@ -41,16 +41,20 @@ func (w *State) replaceVolume(m Member, reason string) *Decision {
 	p, ok := w.PodsByOrdinal[m.Ordinal]
 	switch {
 	case reason == v1alpha1.ReasonVolumeDeleted && w.Spec.Repair.ManualOnly:
-		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s", describeMemberFailure(m.Ordinal, reason), manualRepairAdvice)
+		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s",
+			describeMemberFailure(m.Ordinal, reason), manualRepairAdvice)
 	case !ok || !w.pvcDeleted(m.Ordinal):
-		return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), reason, "member %d has stopped and its PVC was deleted; replacing the member", m.Ordinal)
+		return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), reason,
+			"member %d has stopped and its PVC was deleted; replacing the member", m.Ordinal)
 	case p.Terminating:
-		return waitDecision(opReplaceMember, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout), reason, "waiting for pod %d to terminate", m.Ordinal)
+		return waitDecision(opReplaceMember, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout),
+			reason, "waiting for pod %d to terminate", m.Ordinal)
 	}
 	if d := w.awaitOtherMembersHealthy(m, m.Ordinal); d != nil {
 		return d
 	}
-	return stepDecision(opReplaceMember, m.Ordinal, newStep(DeletePod, m.Ordinal), reason, "%s; deleting its pod to replace the member", describeMemberFailure(m.Ordinal, reason))
+	return stepDecision(opReplaceMember, m.Ordinal, newStep(DeletePod, m.Ordinal), reason,
+		"%s; deleting its pod to replace the member", describeMemberFailure(m.Ordinal, reason))
 }
 
 // awaitOtherMembersHealthy returns nil if the volume of m may be replaced now. Otherwise it returns a

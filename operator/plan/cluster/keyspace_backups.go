@@ -48,8 +48,10 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 			"deletion is blocked because the keyspaces that need a final backup cannot be listed: %s; %s", k.ListError, skip)
 	case w.NamespaceDeleting:
 		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonNamespaceDeleted,
-			"the namespace is being deleted, so the final backup of %s cannot be taken, and the PVCs are kept; if you need the data, set the reclaim policy "+
-				"of their PersistentVolumes to Retain; then remove spec.keyspaces and set spec.deletionPolicy to Delete to let the deletion continue", formatKeyspaceList(all))
+			"the namespace is being deleted, so the final backup of %s cannot be taken, and the PVCs are kept; "+
+				"if you need the data, set the reclaim policy "+
+				"of their PersistentVolumes to Retain; then remove spec.keyspaces and set spec.deletionPolicy to Delete "+
+				"to let the deletion continue", formatKeyspaceList(all))
 	case len(w.PodsByOrdinal) == 0 && w.Spec.DeleteVolumesWithCluster: // the cluster is hibernated, or foreground deletion removed its pods
 		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because no member is running for the final backup of %s; set spec.deletionPolicy to Retain to keep "+
@@ -60,12 +62,14 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"waiting for the final backup of %s before deleting the cluster; %s", formatKeyspaceList(k.DeletingKeyspaces), skip)
 	case w.Now.Before(k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod)):
-		return waitDecision(opDeleteCluster, -1, k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod), v1alpha1.ReasonAwaitingKeyspaceBackups,
+		return waitDecision(opDeleteCluster, -1, k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod),
+			v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"waiting briefly in case %s is deleted along with the cluster", formatKeyspaceList(k.LiveKeyspaces))
 	case w.Spec.DeleteVolumesWithCluster:
 		return waitDecision(opDeleteCluster, -1, w.Now, v1alpha1.ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because the PVCs hold the data of %s with deletionPolicy BackupThenDelete; delete each such keyspace "+
-				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s", formatKeyspaceList(k.LiveKeyspaces), skip)
+				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s",
+			formatKeyspaceList(k.LiveKeyspaces), skip)
 	}
 	return nil // the cluster can be deleted: the keyspaces' data stays on the PVCs or is in the cluster's final backup
 }

@@ -12,15 +12,18 @@ func planPVCOwnership(w *State) *Decision {
 		v := w.VolumesByOrdinal[ordinal]
 		switch {
 		case v.MissingOperatorMetadata && !v.Terminating:
-			return stepDecision(opReconcileObjects, ordinal, newStep(ProtectPVCFromPruning, ordinal), v1alpha1.ReasonVolumePrunable, "labeling the PVC of ordinal %d and protecting it "+
-				"from pruning by Argo CD, which may treat it as part of an Application", ordinal)
+			return stepDecision(opReconcileObjects, ordinal, newStep(ProtectPVCFromPruning, ordinal),
+				v1alpha1.ReasonVolumePrunable, "labeling the PVC of ordinal %d and protecting it "+
+					"from pruning by Argo CD, which may treat it as part of an Application", ordinal)
 		case v.Terminating || v.OwnedByCluster == own:
 			continue
 		case own:
-			return stepDecision(opReconcileObjects, ordinal, newStep(AddPVCOwnerRef, ordinal), v1alpha1.ReasonDeletionPolicy, "marking the PVC of ordinal %d for deletion with the cluster", ordinal)
+			return stepDecision(opReconcileObjects, ordinal, newStep(AddPVCOwnerRef, ordinal),
+				v1alpha1.ReasonDeletionPolicy, "marking the PVC of ordinal %d for deletion with the cluster", ordinal)
 		}
-		return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCOwnerRef, ordinal), v1alpha1.ReasonDeletionPolicy, "removing the owner reference from the PVC of "+
-			"ordinal %d so that it is retained when the cluster is deleted", ordinal)
+		return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCOwnerRef, ordinal),
+			v1alpha1.ReasonDeletionPolicy, "removing the owner reference from the PVC of "+
+				"ordinal %d so that it is retained when the cluster is deleted", ordinal)
 	}
 	return nil
 }
@@ -33,10 +36,12 @@ func planHibernation(w *State) *Decision {
 	case !w.Spec.Hibernated:
 		return nil
 	case w.StatefulSet.Replicas > 0:
-		return stepDecision(opHibernate, -1, applyStatefulSetStep(0), v1alpha1.ReasonSpecChanged, "stopping all members for hibernation; the volumes are retained")
+		return stepDecision(opHibernate, -1, applyStatefulSetStep(0), v1alpha1.ReasonSpecChanged,
+			"stopping all members for hibernation; the volumes are retained")
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
-		return w.waitWithTimeout(opHibernate, ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", ordinal)
+		return w.waitWithTimeout(opHibernate, ordinal, w.Limits.ObjectCreateDeleteTimeout,
+			v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", ordinal)
 	}
 	return stepDecision(opNone, -1, newStep(NoAction, -1), v1alpha1.ReasonHibernated, "the cluster is hibernated; its volumes are retained")
 }

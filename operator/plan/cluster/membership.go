@@ -11,7 +11,8 @@ import "metastore.io/metastore/api/v1alpha1"
 func planVacantOrdinals(w *State) *Decision {
 	highest := w.StatefulSet.Replicas - 1
 	if _, ok := w.memberAt(highest); !ok && highest >= w.Spec.Replicas && highest > 0 {
-		return stepDecision(opScaleIn, highest, applyStatefulSetStep(highest), v1alpha1.ReasonMemberRemoved, "member %d was removed from the cluster; deleting its pod", highest)
+		return stepDecision(opScaleIn, highest, applyStatefulSetStep(highest), v1alpha1.ReasonMemberRemoved,
+			"member %d was removed from the cluster; deleting its pod", highest)
 	}
 	for ordinal := range min(w.StatefulSet.Replicas, w.Spec.Replicas) {
 		if _, ok := w.memberAt(ordinal); ok {
@@ -75,15 +76,18 @@ func planMemberIDRecording(w *State) *Decision {
 	for _, m := range w.Members {
 		v, ok := w.VolumesByOrdinal[m.Ordinal]
 		same := v.MemberID == m.ID && v.ClusterID == w.ClusterID
-		if !ok || !m.Responsive || v.Terminating || same && v.UsesPeerTLS == m.UsesPeerTLS && !v.ClusterTokenDiffers && !v.RestoreHistoryIncomplete {
+		if !ok || !m.Responsive || v.Terminating ||
+			same && v.UsesPeerTLS == m.UsesPeerTLS && !v.ClusterTokenDiffers && !v.RestoreHistoryIncomplete {
 			continue
 		}
 		s := newStep(RecordMemberIDOnPVC, m.Ordinal)
 		s.MemberID, s.UsePeerTLS = m.ID, m.UsesPeerTLS
 		if same && v.UsesPeerTLS != m.UsesPeerTLS {
-			return stepDecision(opRollingUpdate, m.Ordinal, s, v1alpha1.ReasonPeerURLChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
+			return stepDecision(opRollingUpdate, m.Ordinal, s, v1alpha1.ReasonPeerURLChanged,
+				"recording the new peer URL of member %d on its PVC", m.Ordinal)
 		}
-		return stepDecision(w.learnerOperation(m.Ordinal), m.Ordinal, s, v1alpha1.ReasonMemberStarted, "member %d has started; recording its identity on its PVC", m.Ordinal)
+		return stepDecision(w.learnerOperation(m.Ordinal), m.Ordinal, s, v1alpha1.ReasonMemberStarted,
+			"member %d has started; recording its identity on its PVC", m.Ordinal)
 	}
 	return nil
 }
@@ -117,13 +121,16 @@ func (w *State) planLearnerStep(m Member) *Decision {
 	p, hasPod := w.PodsByOrdinal[m.Ordinal]
 	v, hasVolume := w.VolumesByOrdinal[m.Ordinal]
 	if m.Ordinal >= w.Spec.Replicas {
-		return stepDecision(opScaleIn, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonLearnerNotNeeded, "removing learner %d, which is no longer needed", m.Ordinal)
+		return stepDecision(opScaleIn, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonLearnerNotNeeded,
+			"removing learner %d, which is no longer needed", m.Ordinal)
 	}
 	if m.Ordinal >= w.StatefulSet.Replicas {
-		return stepDecision(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), v1alpha1.ReasonLearnerAdded, "learner %d was added; starting its pod", m.Ordinal)
+		return stepDecision(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), v1alpha1.ReasonLearnerAdded,
+			"learner %d was added; starting its pod", m.Ordinal)
 	}
 	if hasPod && v.Terminating && !p.Terminating && m.HasStarted {
-		return stepDecision(op, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", describeMemberFailure(m.Ordinal, v1alpha1.ReasonVolumeDeleted))
+		return stepDecision(op, m.Ordinal, removeMemberStep(m), v1alpha1.ReasonVolumeDeleted,
+			"%s; removing the learner so that it can rejoin", describeMemberFailure(m.Ordinal, v1alpha1.ReasonVolumeDeleted))
 	}
 	if hasPod && v.Terminating && !p.Terminating {
 		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), v1alpha1.ReasonReleasingVolume,
@@ -161,12 +168,15 @@ func (w *State) replaceLearner(op v1alpha1.OperationType, m Member, reason strin
 		until = earliest
 	}
 	if w.Now.Before(until) {
-		return waitDecision(op, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", describeMemberFailure(m.Ordinal, reason))
+		return waitDecision(op, m.Ordinal, until, reason, "%s; the member will be replaced if this persists",
+			describeMemberFailure(m.Ordinal, reason))
 	}
 	if _, ok := w.VolumesByOrdinal[m.Ordinal]; !m.HasStarted && ok {
-		return stepDecision(op, m.Ordinal, newStep(DeletePVC, m.Ordinal), reason, "%s; deleting its PVC because the learner needs an empty volume", describeMemberFailure(m.Ordinal, reason))
+		return stepDecision(op, m.Ordinal, newStep(DeletePVC, m.Ordinal), reason,
+			"%s; deleting its PVC because the learner needs an empty volume", describeMemberFailure(m.Ordinal, reason))
 	}
-	return stepDecision(op, m.Ordinal, removeMemberStep(m), reason, "%s; removing the learner so that it can rejoin", describeMemberFailure(m.Ordinal, reason))
+	return stepDecision(op, m.Ordinal, removeMemberStep(m), reason, "%s; removing the learner so that it can rejoin",
+		describeMemberFailure(m.Ordinal, reason))
 }
 
 func (w *State) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
@@ -176,9 +186,12 @@ func (w *State) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
 		return w.waitWithTimeout(op, m.Ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodMissing,
 			"waiting for the StatefulSet controller to create pod %d", m.Ordinal)
 	case p.Terminating:
-		return waitDecision(op, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout), v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", m.Ordinal)
+		return waitDecision(op, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout),
+			v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", m.Ordinal)
 	case !m.Responsive:
-		return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.statusMessageSuffix())
+		return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting,
+			"learner %d is starting%s", m.Ordinal, p.statusMessageSuffix())
 	}
-	return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.LearnerJoinTimeout), v1alpha1.ReasonLearnerCatchingUp, "waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.LagEntries)
+	return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.LearnerJoinTimeout), v1alpha1.ReasonLearnerCatchingUp,
+		"waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.LagEntries)
 }

@@ -55,7 +55,8 @@ const (
 )
 
 func (v *stageResult) allowsLaterStagesAt(now time.Time) bool {
-	return v.IsWaiting() && (v.laterStagePolicy == runLaterStages || v.laterStagePolicy == runLaterStagesAfterDeadline && v.IsWaitOverdue(now))
+	return v.IsWaiting() &&
+		(v.laterStagePolicy == runLaterStages || v.laterStagePolicy == runLaterStagesAfterDeadline && v.IsWaitOverdue(now))
 }
 
 type planningStage func(w *State, blocked *[]SpecProblem) *stageResult

@@ -9,7 +9,8 @@ func planOwnedObjectUpdates(w *State) *Decision {
 	if len(w.ObjectNamesToApply) > 0 {
 		s := newStep(ApplyObject, -1)
 		s.ObjectName = w.ObjectNamesToApply[0]
-		return stepDecision(opReconcileObjects, -1, s, v1alpha1.ReasonObjectDiffers, "applying %s, which is missing or out of date", s.ObjectName)
+		return stepDecision(opReconcileObjects, -1, s, v1alpha1.ReasonObjectDiffers,
+			"applying %s, which is missing or out of date", s.ObjectName)
 	}
 	if w.ConfigMapDiffers {
 		op, ordinal := w.membershipOperation()
@@ -34,7 +35,8 @@ func planStatefulSet(w *State) *Decision {
 			"scaling up the StatefulSet: it has %d replicas, but member %d exists", w.StatefulSet.Replicas, need-1)
 	}
 	if w.StatefulSet.DiffersFromSpec {
-		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(w.StatefulSet.Replicas), v1alpha1.ReasonSpecChanged, "updating the pod template to match the spec")
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(w.StatefulSet.Replicas),
+			v1alpha1.ReasonSpecChanged, "updating the pod template to match the spec")
 	}
 	if !w.StatefulSet.GenerationObserved {
 		return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonStatefulSetNotObserved,
@@ -72,13 +74,16 @@ func (w *State) createStatefulSet() *Decision {
 	}
 	n := 1
 	if w.Spec.Hibernated {
-		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(0), v1alpha1.ReasonStatefulSetMissing, "creating the missing StatefulSet with no replicas because the cluster is hibernated")
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(0), v1alpha1.ReasonStatefulSetMissing,
+			"creating the missing StatefulSet with no replicas because the cluster is hibernated")
 	}
 	if w.Bootstrapped {
 		n = w.inferredReplicas()
-		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(n), v1alpha1.ReasonStatefulSetMissing, "recreating the missing StatefulSet with %d replicas, one per existing member", n)
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(n), v1alpha1.ReasonStatefulSetMissing,
+			"recreating the missing StatefulSet with %d replicas, one per existing member", n)
 	}
-	return stepDecision(opBootstrap, 0, applyStatefulSetStep(n), v1alpha1.ReasonBootstrapping, "bootstrapping the cluster with its first member")
+	return stepDecision(opBootstrap, 0, applyStatefulSetStep(n), v1alpha1.ReasonBootstrapping,
+		"bootstrapping the cluster with its first member")
 }
 
 // neededReplicas returns the number of StatefulSet replicas needed to give every known member a pod, and 1
@@ -128,13 +133,15 @@ func planVolumeExpansion(w *State, blocked *[]SpecProblem) *stageResult {
 		stuck = stuck || !v.StorageClassDiffers // a volume with the wrong storage class will be replaced, so it need not be expanded
 	}
 	if stuck {
-		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
-			"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
-			"supports it, or migrate to another class (spec.storage.storageClassName)"})
+		*blocked = append(*blocked,
+			SpecProblem{Reason: v1alpha1.ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
+				"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
+				"supports it, or migrate to another class (spec.storage.storageClassName)"})
 		return nil
 	}
 	if w.StatefulSet.ClaimTemplateDiffers && !w.createStatefulSet().IsWaiting() {
-		return &stageResult{Decision: *stepDecision(opGrowStorage, -1, newStep(DeleteStatefulSetKeepPods, -1), v1alpha1.ReasonClaimTemplateDiffers,
+		return &stageResult{Decision: *stepDecision(opGrowStorage, -1, newStep(DeleteStatefulSetKeepPods, -1),
+			v1alpha1.ReasonClaimTemplateDiffers,
 			"recreating the StatefulSet to update the size and storage class of its volume claim template; its pods keep running")}
 	}
 	if d := w.expandFullVolumes(); d != nil {

@@ -20,7 +20,8 @@ func planPodFinalizerRemoval(w *State) *Decision {
 		switch {
 		case !p.HasExpansionFinalizer || !w.Deleting && w.podHoldsLastDataCopy(ordinal):
 		case w.Deleting || p.PendingRestartReason != RestartForOfflineExpansion:
-			return stepDecision(opGrowStorage, ordinal, newStep(RemovePodFinalizer, ordinal), v1alpha1.ReasonReleasingPod, "releasing the pod of member %d so that it can use its volume again", ordinal)
+			return stepDecision(opGrowStorage, ordinal, newStep(RemovePodFinalizer, ordinal),
+				v1alpha1.ReasonReleasingPod, "releasing the pod of member %d so that it can use its volume again", ordinal)
 		case p.Terminating && !w.Now.Before(p.TerminatingSince.Add(w.Limits.OfflineExpansionTimeout)):
 			return stepDecision(opGrowStorage, ordinal, newStep(MarkVolumeExpansionFailed, ordinal), v1alpha1.ReasonVolumeExpansionTimedOut,
 				"offline expansion of the volume of member %d did not finish within %s", ordinal, w.Limits.OfflineExpansionTimeout)
@@ -48,7 +49,9 @@ func (w *State) memberMustKeepRunning(ordinal int) bool {
 	if w.ActiveRecovery != nil || w.ActiveRestore != nil || w.StatefulSet == nil || w.StatefulSet.ClaimTemplateDiffers {
 		return true // a StatefulSet does not adopt terminating pods, so stop none while it is being recreated
 	}
-	othersUnready := slices.ContainsFunc(sortedOrdinals(w.PodsByOrdinal), func(other int) bool { return other != ordinal && !w.PodsByOrdinal[other].Ready })
+	othersUnready := slices.ContainsFunc(sortedOrdinals(w.PodsByOrdinal), func(other int) bool {
+		return other != ordinal && !w.PodsByOrdinal[other].Ready
+	})
 	return !w.MembershipKnown && othersUnready && w.PodsByOrdinal[ordinal].ExitCode != ExitCodeVolumeFull
 }
 

@@ -153,7 +153,8 @@ func planBrokenPodReplacement(w *State) *Decision {
 		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsivePodGracePeriod)) || w.shouldKeepOldPod(p) {
 			continue
 		}
-		return stepDecision(opRollingUpdate, ordinal, w.deletePodStep(ordinal), v1alpha1.ReasonBrokenRevision, "replacing pod %d, which %s and is not working", ordinal, w.restartReason(ordinal))
+		return stepDecision(opRollingUpdate, ordinal, w.deletePodStep(ordinal), v1alpha1.ReasonBrokenRevision,
+			"replacing pod %d, which %s and is not working", ordinal, w.restartReason(ordinal))
 	}
 	return nil
 }

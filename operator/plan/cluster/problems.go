@@ -27,12 +27,14 @@ func awaitPreviousClusterCleanup(w *State) *Decision {
 func reportPodAndPVCProblems(w *State, blocked *[]SpecProblem) *stageResult {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		if v := w.VolumesByOrdinal[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {
-			*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonStorageClassMissing, Message: v.StorageClassError, IsLikelyRootCause: true})
+			*blocked = append(*blocked,
+				SpecProblem{Reason: v1alpha1.ReasonStorageClassMissing, Message: v.StorageClassError, IsLikelyRootCause: true})
 			break // report it only once, because all PVCs request the same storage class
 		}
 	}
 	if w.StatefulSet != nil && w.StatefulSet.PodCreateError != "" {
-		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonPodCreateRejected, Message: w.StatefulSet.PodCreateError, IsLikelyRootCause: true})
+		*blocked = append(*blocked,
+			SpecProblem{Reason: v1alpha1.ReasonPodCreateRejected, Message: w.StatefulSet.PodCreateError, IsLikelyRootCause: true})
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if p := w.PodsByOrdinal[ordinal]; p.StartError != "" && !p.Terminating {

@@ -18,7 +18,8 @@ func awaitQuorum(w *State) *Decision {
 	if w.ClusterIDMismatchDetected {
 		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, v1alpha1.ReasonClusterIDMismatch,
 			"no changes are made because the responding members belong to cluster %x, but the volumes belong to a different cluster; "+
-				"check what the members' DNS names resolve to, or remove the annotation %s from the PVCs if you replaced the data yourself", w.ClusterID, AnnotationClusterID)
+				"check what the members' DNS names resolve to, "+
+				"or remove the annotation %s from the PVCs if you replaced the data yourself", w.ClusterID, AnnotationClusterID)
 	}
 	if w.isRestoredMemberStartingOrServing() {
 		return w.awaitRestoredMember()
@@ -31,7 +32,8 @@ func awaitQuorum(w *State) *Decision {
 		p := w.PodsByOrdinal[ordinal]
 		if d := dataFailureReason(p, w.VolumesByOrdinal[ordinal]); d != "" && w.StatefulSet.Replicas == 1 {
 			return w.waitWithTimeout(opAwaitQuorum, ordinal, 0, d,
-				"%s, and there is no other member to replicate from; restore a backup, or recover the volume", describeMemberFailure(ordinal, d))
+				"%s, and there is no other member to replicate from; restore a backup, or recover the volume",
+				describeMemberFailure(ordinal, d))
 		}
 		if p.Ready {
 			ready++
@@ -42,10 +44,12 @@ func awaitQuorum(w *State) *Decision {
 	}
 	if ready >= quorumSize(max(1, len(ordinals))) {
 		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, v1alpha1.ReasonMembersUnreachable,
-			"%d pods are ready, but the operator cannot reach any member, so no changes are made; check that the operator can connect to the client port", ready)
+			"%d pods are ready, but the operator cannot reach any member, so no changes are made; "+
+				"check that the operator can connect to the client port", ready)
 	}
 	return w.waitWithTimeout(opAwaitQuorum, -1, w.Limits.MemberStartTimeout, v1alpha1.ReasonQuorumLost,
-		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas, w.staleRecoveryApprovalHint())
+		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas,
+		w.staleRecoveryApprovalHint())
 }
 
 // awaitFirstMember waits for the first member of a new cluster to serve.
@@ -83,8 +87,9 @@ func (p Pod) statusMessageSuffix() string {
 func reportUnmanagedMembers(w *State, blocked *[]SpecProblem) *stageResult {
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {
-			*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
-				"any of its pods; remove it with etcdctl member remove if it is not needed"})
+			*blocked = append(*blocked,
+				SpecProblem{Reason: v1alpha1.ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
+					"any of its pods; remove it with etcdctl member remove if it is not needed"})
 			break
 		}
 	}

@@ -128,7 +128,8 @@ func bestRecoveryCandidate(all []RecoveryCandidate) (best RecoveryCandidate, beh
 	eligible := slices.DeleteFunc(slices.Clone(all), func(c RecoveryCandidate) bool { return !c.Responsive || c.MemberLostReason != "" })
 	for _, c := range eligible {
 		b := c.laggingGroupIDs(eligible)
-		better := cmp.Or(-cmp.Compare(min(len(b), 1), min(len(behind), 1)), c.lastLogPosition(1).compare(best.lastLogPosition(1)), cmp.Compare(c.CommitIndex, best.CommitIndex)) > 0
+		better := cmp.Or(-cmp.Compare(min(len(b), 1), min(len(behind), 1)),
+			c.lastLogPosition(1).compare(best.lastLogPosition(1)), cmp.Compare(c.CommitIndex, best.CommitIndex)) > 0
 		if !ok || better {
 			best, behind, ok = c, b, true
 		}
@@ -198,9 +199,11 @@ func (w *State) beginQuorumRecovery() *Decision {
 	survivor, behind, ok := bestRecoveryCandidate(all)
 	if !ok {
 		return w.waitWithTimeout(opAwaitQuorum, -1, 0, v1alpha1.ReasonQuorumLost,
-			"%d of %d members are lost and none of the others responds, so there is no member to recover from; restore a backup", lost, members)
+			"%d of %d members are lost and none of the others responds, so there is no member to recover from; restore a backup",
+			lost, members)
 	}
-	summary := fmt.Sprintf("member %d is the most up-to-date of the %d responding members (%d in total), with its log ending at term %d, index %d",
+	summary := fmt.Sprintf(
+		"member %d is the most up-to-date of the %d responding members (%d in total), with its log ending at term %d, index %d",
 		survivor.Ordinal, responsive, members, survivor.LastLogTerm, survivor.LastLogIndex)
 	if len(behind) > 0 {
 		summary += fmt.Sprintf("; however, other members have newer writes in Raft groups %v, which would be lost", behind)
@@ -221,8 +224,10 @@ func (w *State) beginQuorumRecovery() *Decision {
 	if w.QuorumRecoveryApproved {
 		grace = w.Limits.RepairGracePeriod
 	}
-	if until := w.waitStartTime(opRecoverQuorum, -1, v1alpha1.ReasonQuorumLost).Add(w.repairGracePeriodOrDefault(grace)); w.Now.Before(until) {
-		return waitDecision(opRecoverQuorum, -1, until, v1alpha1.ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", summary)
+	if until := w.waitStartTime(opRecoverQuorum, -1, v1alpha1.ReasonQuorumLost).
+		Add(w.repairGracePeriodOrDefault(grace)); w.Now.Before(until) {
+		return waitDecision(opRecoverQuorum, -1, until, v1alpha1.ReasonQuorumLost,
+			"%s; a new cluster will be forced from it unless quorum returns", summary)
 	}
 	s := newStep(StartQuorumRecovery, survivor.Ordinal)
 	s.MemberID = survivor.MemberID
@@ -236,7 +241,9 @@ func (w *State) staleRecoveryApprovalHint() string {
 	if !w.QuorumRecoveryApprovalUsed {
 		return ""
 	}
-	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextRecoveryApprovalValue)
+	return fmt.Sprintf(
+		"; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s",
+		v1alpha1.AnnotationRecoverQuorum, w.NextRecoveryApprovalValue)
 }
 
 // planQuorumRecovery continues a quorum recovery that has started. It first stops all pods, so that no member
@@ -255,7 +262,8 @@ func planQuorumRecovery(w *State) *Decision {
 	case w.MembershipKnown && w.quorumIsStable():
 		return stepDecision(opRecoverQuorum, ordinal, end, v1alpha1.ReasonQuorumAvailable, "quorum is available; the recovery is complete")
 	case w.VolumesByOrdinal[ordinal].Terminating || dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal]) != "":
-		return stepDecision(opRecoverQuorum, ordinal, end, v1alpha1.ReasonSurvivorLost, "member %d has also lost its data; choosing another member to recover from", ordinal)
+		return stepDecision(opRecoverQuorum, ordinal, end, v1alpha1.ReasonSurvivorLost,
+			"member %d has also lost its data; choosing another member to recover from", ordinal)
 	case w.SpecError != "":
 		return haltIfSpecInvalid(w)
 	case w.RecoveryIDInConfigMap == w.ActiveRecovery.ID:
@@ -264,7 +272,8 @@ func planQuorumRecovery(w *State) *Decision {
 	if d := w.stopAllPods(opRecoverQuorum, v1alpha1.ReasonQuorumLost, "before forcing a new cluster"); d != nil {
 		return d
 	}
-	return stepDecision(opRecoverQuorum, ordinal, newStep(ApplyMemberConfigMap, -1), v1alpha1.ReasonPodsStopped, "all pods have stopped; configuring member %d to force a new cluster", ordinal)
+	return stepDecision(opRecoverQuorum, ordinal, newStep(ApplyMemberConfigMap, -1), v1alpha1.ReasonPodsStopped,
+		"all pods have stopped; configuring member %d to force a new cluster", ordinal)
 }
 
 // quorumIsStable reports whether a majority of the voters is responding. A voter is not counted if its PVC is
@@ -289,8 +298,9 @@ func (w *State) removeRecoveryApproval() *Decision {
 	if !w.QuorumRecoveryApproved || !w.MembershipKnown {
 		return nil
 	}
-	return stepDecision(opRecoverQuorum, -1, newStep(RemoveRecoveryApproval, -1), v1alpha1.ReasonQuorumAvailable, "quorum is available; removing the annotation that "+
-		"approves forcing a new cluster")
+	return stepDecision(opRecoverQuorum, -1, newStep(RemoveRecoveryApproval, -1), v1alpha1.ReasonQuorumAvailable,
+		"quorum is available; removing the annotation that "+
+			"approves forcing a new cluster")
 }
 
 // stopAllPods returns the next step in stopping all pods, or nil once they are gone. A pod on an unreachable
@@ -305,7 +315,8 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 		p := w.PodsByOrdinal[ordinal]
 		switch {
 		case p.NodeDeleted || p.Terminating && p.NodeUnreachable:
-			return stepDecision(op, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost, "force-deleting pod %d because its node is lost", ordinal)
+			return stepDecision(op, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost,
+				"force-deleting pod %d because its node is lost", ordinal)
 		case !p.Terminating && w.StatefulSet == nil:
 			return stepDecision(op, ordinal, newStep(DeletePod, ordinal), reason, "stopping pod %d %s", ordinal, purpose)
 		}
@@ -313,25 +324,30 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 	if len(ordinals) == 0 {
 		return nil
 	}
-	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", ordinals[0])
+	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodTerminating,
+		"waiting for pod %d to terminate", ordinals[0])
 }
 
 // startSurvivingMember starts the member that forces the new cluster, and waits for it to serve. If its pod
 // runs for a while without serving, the pod is restarted, because it may have started with a stale ConfigMap.
 func (w *State) startSurvivingMember(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
-		return stepDecision(opRecoverQuorum, ordinal, applyStatefulSetStep(ordinal+1), v1alpha1.ReasonForcingNewCluster, "forcing a new cluster from member %d", ordinal)
+		return stepDecision(opRecoverQuorum, ordinal, applyStatefulSetStep(ordinal+1),
+			v1alpha1.ReasonForcingNewCluster, "forcing a new cluster from member %d", ordinal)
 	}
 	p, ok := w.PodsByOrdinal[ordinal]
 	_, responsive := w.SurvivorsByOrdinal[ordinal]
 	switch {
 	case !ok:
-		return w.waitWithTimeout(opRecoverQuorum, ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodMissing, "waiting for the StatefulSet controller to create pod %d", ordinal)
+		return w.waitWithTimeout(opRecoverQuorum, ordinal, w.Limits.ObjectCreateDeleteTimeout,
+			v1alpha1.ReasonPodMissing, "waiting for the StatefulSet controller to create pod %d", ordinal)
 	case responsive && !p.Terminating && w.Now.After(p.ReadyChangedAt.Add(w.Limits.ConfigMapSyncDelay)):
-		return stepDecision(opRecoverQuorum, ordinal, newStep(DeletePod, ordinal), v1alpha1.ReasonSurvivorConfigStale, "restarting member %d, which is not serving because "+
-			"it started with a stale configuration", ordinal)
+		return stepDecision(opRecoverQuorum, ordinal, newStep(DeletePod, ordinal), v1alpha1.ReasonSurvivorConfigStale,
+			"restarting member %d, which is not serving because "+
+				"it started with a stale configuration", ordinal)
 	}
-	return waitDecision(opRecoverQuorum, ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusMessageSuffix())
+	return waitDecision(opRecoverQuorum, ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout),
+		v1alpha1.ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusMessageSuffix())
 }
 
 // repairGracePeriodOrDefault returns the repair grace period from the spec, or fallback if the spec sets none.

@@ -70,14 +70,17 @@ func planVoterReplacement(w *State) *Decision {
 			return w.replaceVoter(m, reason)
 		}
 		if reason := startFailureReason(p); reason != "" {
-			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.MemberStartTimeout), reason, "%s", describeMemberFailure(m.Ordinal, reason))
+			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.MemberStartTimeout),
+				reason, "%s", describeMemberFailure(m.Ordinal, reason))
 		}
 		if p.NodeUnreachable && w.Spec.Repair.ReplaceOnLostNode {
 			return w.replaceVoter(m, v1alpha1.ReasonNodeLost)
 		}
 		if p.Terminating && p.NodeUnreachable {
-			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.TerminatingSince.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonNodeLost,
-				"pod %d cannot terminate because its node is unreachable; bring the node back, or delete its Node object if it is permanently gone", m.Ordinal)
+			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.TerminatingSince.Add(w.Limits.MemberStartTimeout),
+				v1alpha1.ReasonNodeLost,
+				"pod %d cannot terminate because its node is unreachable; bring the node back, "+
+					"or delete its Node object if it is permanently gone", m.Ordinal)
 		}
 	}
 	return nil
@@ -101,13 +104,15 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 	// without this member's ID is exempt: it is new because someone deleted the old PVC, not because of a
 	// repair.
 	if until := v.CreatedAt.Add(w.Limits.MinRepairInterval); v.MemberID == m.ID && w.Now.Before(until) {
-		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", cause)
+		return waitDecision(opReplaceMember, m.Ordinal, until, reason,
+			"%s; its volume was created too recently to be replaced again", cause)
 	}
 	return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), reason, "%s; replacing the member", cause)
 }
 
 // manualRepairAdvice tells the user what to do if spec.repair.mode is Manual.
-const manualRepairAdvice = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
+const manualRepairAdvice = "spec.repair.mode is Manual, " +
+	"so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
 
 func (w *State) repairGracePeriodForReason(reason string) time.Duration {
 	if reason == v1alpha1.ReasonNodeLost {

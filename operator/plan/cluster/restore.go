@@ -64,7 +64,8 @@ func planRestore(w *State) *Decision {
 			firstMemberOrdinal, r.Name, AnnotationRestore)
 	}
 	if w.ActiveRecovery != nil {
-		return stepDecision(opRestore, w.ActiveRecovery.SurvivorOrdinal, newStep(EndQuorumRecovery, w.ActiveRecovery.SurvivorOrdinal), v1alpha1.ReasonRecoveryCanceled,
+		return stepDecision(opRestore, w.ActiveRecovery.SurvivorOrdinal,
+			newStep(EndQuorumRecovery, w.ActiveRecovery.SurvivorOrdinal), v1alpha1.ReasonRecoveryCanceled,
 			"restore %s replaces the data; canceling the quorum recovery from member %d", r.Name, w.ActiveRecovery.SurvivorOrdinal)
 	}
 	switch r.Phase {
@@ -72,32 +73,38 @@ func planRestore(w *State) *Decision {
 		if d := w.stopAllPods(opRestore, v1alpha1.ReasonStoppingForRestore, "before restoring the volume"); d != nil {
 			return d
 		}
-		return stepDecision(opRestore, firstMemberOrdinal, newStep(MarkRestoreStopped, firstMemberOrdinal), v1alpha1.ReasonPodsStopped, "all pods have stopped; restore %s can write the volume of member %d", r.Name, firstMemberOrdinal)
+		return stepDecision(opRestore, firstMemberOrdinal, newStep(MarkRestoreStopped, firstMemberOrdinal),
+			v1alpha1.ReasonPodsStopped, "all pods have stopped; restore %s can write the volume of member %d", r.Name, firstMemberOrdinal)
 	case RestoreStopped:
-		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, v1alpha1.ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, firstMemberOrdinal)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, v1alpha1.ReasonAwaitingRestore,
+			"waiting for restore %s to write the volume of member %d", r.Name, firstMemberOrdinal)
 	case RestoreServing:
 		if _, ok := w.memberAt(firstMemberOrdinal); ok && w.VolumesByOrdinal[firstMemberOrdinal].MemberID == 0 {
 			break // an older operator version did not annotate the PVC with the member ID; do that below
 		}
-		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, v1alpha1.ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
-			"restore %s to delete the old data", firstMemberOrdinal, r.Name)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout,
+			v1alpha1.ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
+				"restore %s to delete the old data", firstMemberOrdinal, r.Name)
 	}
 	if !w.MembershipKnown {
 		return nil // the member is not serving yet; lower-priority stages create its pod and wait for it
 	}
 	if m, ok := w.memberAt(firstMemberOrdinal); !ok || !m.Responsive || len(w.Members) > 1 {
-		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonMemberStarting, "the restored member %d is not serving yet, but "+
-			"other members are responding", firstMemberOrdinal)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout,
+			v1alpha1.ReasonMemberStarting, "the restored member %d is not serving yet, but "+
+				"other members are responding", firstMemberOrdinal)
 	}
 	if w.HighestRevision <= r.PreRestoreRevision {
-		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonRevisionBehind, "the restored member %d is at revision %d, but "+
-			"must be above revision %d", firstMemberOrdinal, w.HighestRevision, r.PreRestoreRevision)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout,
+			v1alpha1.ReasonRevisionBehind, "the restored member %d is at revision %d, but "+
+				"must be above revision %d", firstMemberOrdinal, w.HighestRevision, r.PreRestoreRevision)
 	}
 	s := newStep(MarkRestoreServing, firstMemberOrdinal)
 	if m, ok := w.memberAt(firstMemberOrdinal); ok {
 		s.MemberID, s.UsePeerTLS = m.ID, m.UsesPeerTLS
 	}
-	return stepDecision(opRestore, firstMemberOrdinal, s, v1alpha1.ReasonRestoredMemberServing, "the restored member %d is serving at revision %d", firstMemberOrdinal, w.HighestRevision)
+	return stepDecision(opRestore, firstMemberOrdinal, s, v1alpha1.ReasonRestoredMemberServing,
+		"the restored member %d is serving at revision %d", firstMemberOrdinal, w.HighestRevision)
 }
 
 // awaitBootstrapRestore keeps a new cluster from starting until the restore in spec.bootstrap has begun to
@@ -109,18 +116,21 @@ func (w *State) awaitBootstrapRestore() *Decision {
 	case w.HasPreviousClusterData && w.DataComesFromRestore:
 		return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, 0, v1alpha1.ReasonClusterHasData,
 			"cannot bootstrap from restore %s because the volumes hold the data of an earlier restore; to keep that data, delete the "+
-				"MetaStoreRestore and do not recreate it until the cluster is ready; to discard it, delete the PVCs and recreate the restore",
+				"MetaStoreRestore and do not recreate it until the cluster is ready; to discard it, "+
+				"delete the PVCs and recreate the restore",
 			w.Spec.BootstrapRestoreName)
 	case w.HasPreviousClusterData:
 		return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, 0, v1alpha1.ReasonClusterHasData,
 			"cannot bootstrap from restore %s because volumes of a previous cluster with the same name exist; if they are not needed, "+
-				"delete their PVCs and recreate the restore; otherwise create the cluster without spec.bootstrap and restore with mode InPlace", w.Spec.BootstrapRestoreName)
+				"delete their PVCs and recreate the restore; "+
+				"otherwise create the cluster without spec.bootstrap and restore with mode InPlace", w.Spec.BootstrapRestoreName)
 	case w.Bootstrapped:
 		return nil
 	}
 	if w.BootstrapRestoreError != "" {
-		return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, 0, v1alpha1.ReasonBootstrapRestoreFailed, "restore %s failed: %s; delete it and create another "+
-			"with the same name, or recreate this cluster", w.Spec.BootstrapRestoreName, w.BootstrapRestoreError)
+		return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, 0, v1alpha1.ReasonBootstrapRestoreFailed,
+			"restore %s failed: %s; delete it and create another "+
+				"with the same name, or recreate this cluster", w.Spec.BootstrapRestoreName, w.BootstrapRestoreError)
 	}
 	return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, w.Limits.RestoreTimeout, v1alpha1.ReasonAwaitingRestore,
 		"waiting for MetaStoreRestore %s to write the volume of member %d", w.Spec.BootstrapRestoreName, firstMemberOrdinal)
@@ -131,12 +141,15 @@ func (w *State) awaitBootstrapRestore() *Decision {
 func (w *State) awaitRestoredMember() *Decision {
 	p, ok := w.PodsByOrdinal[firstMemberOrdinal]
 	if !ok {
-		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodMissing, "waiting for the StatefulSet controller to create pod %d", firstMemberOrdinal)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.ObjectCreateDeleteTimeout,
+			v1alpha1.ReasonPodMissing, "waiting for the StatefulSet controller to create pod %d", firstMemberOrdinal)
 	}
 	if cause := dataFailureReason(p, w.VolumesByOrdinal[firstMemberOrdinal]); cause != "" {
-		return waitDecision(opRestore, firstMemberOrdinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), cause, "%s", describeMemberFailure(firstMemberOrdinal, cause))
+		return waitDecision(opRestore, firstMemberOrdinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), cause, "%s",
+			describeMemberFailure(firstMemberOrdinal, cause))
 	}
-	return waitDecision(opRestore, firstMemberOrdinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting, "the restored member %d is starting%s", firstMemberOrdinal, p.statusMessageSuffix())
+	return waitDecision(opRestore, firstMemberOrdinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout),
+		v1alpha1.ReasonMemberStarting, "the restored member %d is starting%s", firstMemberOrdinal, p.statusMessageSuffix())
 }
 
 const opRestore = v1alpha1.OperationRestore

@@ -36,7 +36,8 @@ func planRollingUpdate(w *State) *Decision {
 			return d
 		}
 	}
-	return stepDecision(opRollingUpdate, m.Ordinal, w.deletePodStep(m.Ordinal), v1alpha1.ReasonSpecChanged, "restarting pod %d, which %s (%d remaining)", m.Ordinal, w.restartReason(m.Ordinal), len(stale))
+	return stepDecision(opRollingUpdate, m.Ordinal, w.deletePodStep(m.Ordinal), v1alpha1.ReasonSpecChanged,
+		"restarting pod %d, which %s (%d remaining)", m.Ordinal, w.restartReason(m.Ordinal), len(stale))
 }
 
 // restartReason returns a phrase that explains why a pod is restarted, for use in a message.
@@ -87,17 +88,20 @@ func (w *State) awaitRestartedMembers() *Decision {
 			return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodMissing,
 				"waiting for the StatefulSet controller to recreate pod %d", m.Ordinal)
 		case p.Terminating && p.HasExpansionFinalizer:
-			return waitDecision(opRollingUpdate, m.Ordinal, p.TerminatingSince.Add(w.Limits.OfflineExpansionTimeout), v1alpha1.ReasonVolumeExpanding,
+			return waitDecision(opRollingUpdate, m.Ordinal, p.TerminatingSince.Add(w.Limits.OfflineExpansionTimeout),
+				v1alpha1.ReasonVolumeExpanding,
 				"member %d %s", m.Ordinal, w.unhealthyReason(m))
 		case p.Terminating && !p.NodeUnreachable:
-			return waitDecision(opRollingUpdate, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout), v1alpha1.ReasonPodTerminating,
+			return waitDecision(opRollingUpdate, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout),
+				v1alpha1.ReasonPodTerminating,
 				"waiting for pod %d to terminate", m.Ordinal)
 		case !p.Terminating && !w.isPodOutdated(p) && w.unhealthyReason(m) != "":
 			return waitDecision(opRollingUpdate, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting,
 				"member %d has the new revision but %s; waiting before restarting the next member", m.Ordinal, w.unhealthyReason(m))
 		case !p.Terminating && !w.isPodOutdated(p) && w.Now.Before(p.ReadyChangedAt.Add(w.Spec.MinReadyDuration)):
 			return waitDecision(opRollingUpdate, m.Ordinal, p.ReadyChangedAt.Add(w.Spec.MinReadyDuration), v1alpha1.ReasonMinReadySeconds,
-				"member %d has the new revision and must be ready for %s before the next member is restarted", m.Ordinal, w.Spec.MinReadyDuration)
+				"member %d has the new revision and must be ready for %s before the next member is restarted",
+				m.Ordinal, w.Spec.MinReadyDuration)
 		}
 	}
 	return nil
@@ -114,7 +118,8 @@ func (w *State) awaitQuorumWithoutMember(m Member) *Decision {
 		return nil
 	}
 	return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonRestartRisksQuorum,
-		"pod %d %s, but cannot be restarted while only %d other voters of %d are healthy", m.Ordinal, w.restartReason(m.Ordinal), healthy, all)
+		"pod %d %s, but cannot be restarted while only %d other voters of %d are healthy", m.Ordinal,
+		w.restartReason(m.Ordinal), healthy, all)
 }
 
 // transferLeadership transfers leadership to a healthy voter. It prefers voters with an up-to-date pod, and
@@ -134,7 +139,8 @@ func (w *State) transferLeadership(op v1alpha1.OperationType, leader Member) *De
 	}
 	s := newStep(MoveLeader, best.Ordinal)
 	s.MemberID = best.ID
-	return stepDecision(op, leader.Ordinal, s, v1alpha1.ReasonTransferringLeadership, "transferring leadership from member %d to member %d", leader.Ordinal, best.Ordinal)
+	return stepDecision(op, leader.Ordinal, s, v1alpha1.ReasonTransferringLeadership,
+		"transferring leadership from member %d to member %d", leader.Ordinal, best.Ordinal)
 }
 
 // compareLeaderCandidates orders the candidates for a leadership transfer, best first.

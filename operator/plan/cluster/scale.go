@@ -50,7 +50,8 @@ func (w *State) scaleIn(highest Member) *Decision {
 	if d := w.stopMemberBeforeRemoval(highest); d != nil {
 		return d
 	}
-	return stepDecision(opScaleIn, highest.Ordinal, removeMemberStep(highest), v1alpha1.ReasonReplicasDiffer, "scaling down from %d to %d members; removing the member with the highest ordinal", len(w.Members), w.Spec.Replicas)
+	return stepDecision(opScaleIn, highest.Ordinal, removeMemberStep(highest), v1alpha1.ReasonReplicasDiffer,
+		"scaling down from %d to %d members; removing the member with the highest ordinal", len(w.Members), w.Spec.Replicas)
 }
 
 // survivesScaleDown reports whether m remains a member after the scale-down, because its ordinal is below the
@@ -77,11 +78,13 @@ func (w *State) stopMemberBeforeRemoval(highest Member) *Decision {
 		return nil
 	case highest.Ordinal < w.StatefulSet.Replicas && w.unhealthyReason(highest) == "":
 		return stepDecision(opScaleIn, highest.Ordinal, applyStatefulSetStep(highest.Ordinal), v1alpha1.ReasonReplicasDiffer,
-			"scaling down from %d to %d members; stopping the member with the highest ordinal before removing it", len(w.Members), w.Spec.Replicas)
+			"scaling down from %d to %d members; stopping the member with the highest ordinal before removing it",
+			len(w.Members), w.Spec.Replicas)
 	case highest.Ordinal < w.StatefulSet.Replicas || !ok || p.NodeUnreachable:
 		return nil
 	}
-	d := w.waitWithTimeout(opScaleIn, highest.Ordinal, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", highest.Ordinal)
+	d := w.waitWithTimeout(opScaleIn, highest.Ordinal, w.Limits.ObjectCreateDeleteTimeout,
+		v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", highest.Ordinal)
 	if d.IsWaitOverdue(w.Now) {
 		return nil
 	}
@@ -93,5 +96,6 @@ func (w *State) stopMemberBeforeRemoval(highest Member) *Decision {
 // in the meantime.
 func (w *State) memberStoppedForRemoval(ordinal int) bool {
 	m, anyUnhealthy := w.firstUnhealthyMember(ordinal)
-	return w.MembershipKnown && !(anyUnhealthy && w.survivesScaleDown(m)) && ordinal == w.StatefulSet.Replicas && len(w.Members) > max(2, w.Spec.Replicas)
+	return w.MembershipKnown && !(anyUnhealthy && w.survivesScaleDown(m)) && ordinal == w.StatefulSet.Replicas &&
+		len(w.Members) > max(2, w.Spec.Replicas)
 }

@@ -26,14 +26,16 @@ func planStorageClassChange(w *State, blocked *[]SpecProblem) *stageResult {
 	if d := w.awaitOtherMembersHealthy(*next, -1); d != nil {
 		return &stageResult{Decision: *d}
 	}
-	return &stageResult{Decision: *stepDecision(opReplaceMember, next.Ordinal, newStep(DeletePVC, next.Ordinal), v1alpha1.ReasonStorageClassDiffers,
+	return &stageResult{Decision: *stepDecision(opReplaceMember, next.Ordinal, newStep(DeletePVC, next.Ordinal),
+		v1alpha1.ReasonStorageClassDiffers,
 		"replacing member %d because the storage class of its volume differs from the spec", next.Ordinal)}
 }
 
 // planUnboundPVCDeletion deletes PVCs that have the wrong storage class and were never bound. They hold no
 // data, and their pods would stay Pending forever.
 func planUnboundPVCDeletion(w *State) *Decision {
-	if w.StatefulSet.ClaimTemplateDiffers { // wait for the claim template to be updated, or the new PVCs would get the old storage class too
+	// Wait for the claim template to be updated, or the new PVCs would get the old storage class too.
+	if w.StatefulSet.ClaimTemplateDiffers {
 		return nil
 	}
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
@@ -46,7 +48,8 @@ func planUnboundPVCDeletion(w *State) *Decision {
 			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePVC, ordinal), v1alpha1.ReasonStorageClassDiffers,
 				"recreating the unbound PVC of ordinal %d because its storage class differs from the spec", ordinal)
 		case v.Terminating && hasPod && !p.Terminating && !p.Running:
-			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePod, ordinal), v1alpha1.ReasonReleasingVolume, "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
+			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePod, ordinal),
+				v1alpha1.ReasonReleasingVolume, "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
 		}
 	}
 	return nil

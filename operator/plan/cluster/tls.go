@@ -32,7 +32,8 @@ type TLSState struct {
 func NextTLSModes(w *State) v1alpha1.TLSModes {
 	from := w.currentTLSModes()
 	return v1alpha1.TLSModes{
-		Client: nextTLSMode(from.Client, w.TLS.DesiredModes.Client, w.TLS.ClientCertReady, w.noPodInOppositeTLSMode(clientTLSMode, w.TLS.DesiredModes.Client)),
+		Client: nextTLSMode(from.Client, w.TLS.DesiredModes.Client, w.TLS.ClientCertReady,
+			w.noPodInOppositeTLSMode(clientTLSMode, w.TLS.DesiredModes.Client)),
 		Peer: nextTLSMode(from.Peer, w.TLS.DesiredModes.Peer, w.TLS.PeerCertReady,
 			w.noPodInOppositeTLSMode(peerTLSMode, w.TLS.DesiredModes.Peer) && w.peerURLSchemesMatch(w.TLS.DesiredModes.Peer)),
 	}
@@ -169,15 +170,19 @@ func planPeerURLSchemeChange(w *State) *Decision {
 		return nil
 	case leaderless != nil:
 		return w.waitWithTimeout(opRollingUpdate, leaderless.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonPeerURLRefused,
-			"member %d has had no leader since its peer URL was changed; check its log for TLS handshake errors; the other members keep their URLs", leaderless.Ordinal)
+			"member %d has had no leader since its peer URL was changed; check its log for TLS handshake errors; "+
+				"the other members keep their URLs", leaderless.Ordinal)
 	}
-	if last := w.CurrentOperation; last.Type == opRollingUpdate && (last.Reason == v1alpha1.ReasonPeerURLDiffers || last.Reason == v1alpha1.ReasonPeerURLChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLChangeInterval)) {
-		return waitDecision(opRollingUpdate, last.MemberOrdinal, last.StartedAt.Add(w.Limits.PeerURLChangeInterval), last.Reason, "verifying the new peer URL of member %d", last.MemberOrdinal)
+	if last := w.CurrentOperation; last.Type == opRollingUpdate && (last.Reason == v1alpha1.ReasonPeerURLDiffers ||
+		last.Reason == v1alpha1.ReasonPeerURLChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLChangeInterval)) {
+		return waitDecision(opRollingUpdate, last.MemberOrdinal, last.StartedAt.Add(w.Limits.PeerURLChangeInterval),
+			last.Reason, "verifying the new peer URL of member %d", last.MemberOrdinal)
 	}
 	s := newStep(UpdatePeerURL, next.Ordinal)
 	s.MemberID, s.UsePeerTLS = next.ID, tls
 	scheme := map[bool]string{true: "https", false: "http"}[tls]
-	return stepDecision(opRollingUpdate, next.Ordinal, s, v1alpha1.ReasonPeerURLDiffers, "all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
+	return stepDecision(opRollingUpdate, next.Ordinal, s, v1alpha1.ReasonPeerURLDiffers,
+		"all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
 }
 
 // planPeerURLCorrection corrects peer URLs that do not point to their member's pod, because they were edited
@@ -209,7 +214,9 @@ func (w *State) nextPeerURLToChange(tls bool) (next, leaderless *Member) {
 // stages, which continue with the existing certificates.
 func reportCertificateProblems(w *State, blocked *[]SpecProblem) *stageResult {
 	if w.TLS.CertificateProblem != "" {
-		*blocked = append(*blocked, SpecProblem{Reason: v1alpha1.ReasonCertificatesMissing, Message: w.TLS.CertificateProblem, GracePeriodEnd: w.TLS.CertIssuanceDeadline})
+		*blocked = append(*blocked, SpecProblem{
+			Reason: v1alpha1.ReasonCertificatesMissing, Message: w.TLS.CertificateProblem, GracePeriodEnd: w.TLS.CertIssuanceDeadline,
+		})
 	}
 	return nil
 }
@@ -222,9 +229,11 @@ func (w *State) awaitCertificates() *Decision {
 	case !missing:
 		return nil
 	case !w.TLS.CertIssuanceDeadline.IsZero():
-		return waitDecision(opReconcileObjects, -1, w.TLS.CertIssuanceDeadline, v1alpha1.ReasonCertificatesMissing, "%s", w.TLS.CertificateProblem)
+		return waitDecision(opReconcileObjects, -1, w.TLS.CertIssuanceDeadline, v1alpha1.ReasonCertificatesMissing,
+			"%s", w.TLS.CertificateProblem)
 	case w.TLS.CertificateProblem != "":
 		return w.waitWithTimeout(opReconcileObjects, -1, 0, v1alpha1.ReasonCertificatesMissing, "%s", w.TLS.CertificateProblem)
 	}
-	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, v1alpha1.ReasonCertificatesMissing, "waiting for the certificates")
+	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout,
+		v1alpha1.ReasonCertificatesMissing, "waiting for the certificates")
 }

@@ -18,14 +18,16 @@ type tlsSimulator struct{ State }
 func newTLSSimulator(modes v1alpha1.TLSModes) *tlsSimulator {
 	w := &tlsSimulator{State{
 		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, MembershipKnown: true,
-		Spec: Spec{Replicas: 3}, PodsByOrdinal: map[int]Pod{}, VolumesByOrdinal: map[int]Volume{}, TLS: TLSState{DesiredModes: modes, ClientCertReady: true, PeerCertReady: true},
+		Spec: Spec{Replicas: 3}, PodsByOrdinal: map[int]Pod{}, VolumesByOrdinal: map[int]Volume{},
+		TLS:         TLSState{DesiredModes: modes, ClientCertReady: true, PeerCertReady: true},
 		StatefulSet: &StatefulSet{Replicas: 3, GenerationObserved: true, TLSModes: modes, UpdateRevision: fmt.Sprint(modes)},
 	}}
 	for i := range 3 {
 		w.PodsByOrdinal[i] = w.newPod()
 		w.VolumesByOrdinal[i] = Volume{MemberID: MemberID(i + 1), UsesPeerTLS: modes.Peer == v1alpha1.TLSRequired}
 		w.Members = append(w.Members, Member{
-			ID: MemberID(i + 1), Ordinal: i, HasStarted: true, Responsive: true, IsLeader: i == 0, UsesPeerTLS: modes.Peer == v1alpha1.TLSRequired,
+			ID: MemberID(i + 1), Ordinal: i, HasStarted: true, Responsive: true, IsLeader: i == 0,
+			UsesPeerTLS: modes.Peer == v1alpha1.TLSRequired,
 		})
 	}
 	return w
@@ -139,7 +141,10 @@ func TestTLSModesOfRecreatedStatefulSet(t *testing.T) {
 		{nil, v1alpha1.TLSRequired, v1alpha1.TLSPermissive},
 		{nil, v1alpha1.TLSDisabled, v1alpha1.TLSDisabled},
 	} {
-		w := State{Bootstrapped: true, PodsByOrdinal: map[int]Pod{}, TLS: TLSState{DesiredModes: v1alpha1.TLSModes{Peer: c.desired}, PeerCertReady: true}}
+		w := State{
+			Bootstrapped: true, PodsByOrdinal: map[int]Pod{},
+			TLS: TLSState{DesiredModes: v1alpha1.TLSModes{Peer: c.desired}, PeerCertReady: true},
+		}
 		for i, m := range c.pods {
 			w.PodsByOrdinal[i] = Pod{TLSModes: v1alpha1.TLSModes{Peer: m}}
 		}

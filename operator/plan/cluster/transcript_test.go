@@ -194,7 +194,10 @@ func (f fields) into(w *State) error {
 	case "recovery":
 		w.ActiveRecovery = &QuorumRecovery{SurvivorOrdinal: f.number("ordinal", 0), ID: f.text("word", "w")}
 	case "restore":
-		w.ActiveRestore = &ActiveRestore{Name: "r", Phase: RestorePhase(f.text("phase", "")), PreRestoreRevision: int64(f.number("above", 0)), RestoreObjectDeleted: f.has("orphaned")}
+		w.ActiveRestore = &ActiveRestore{
+			Name: "r", Phase: RestorePhase(f.text("phase", "")), PreRestoreRevision: int64(f.number("above", 0)),
+			RestoreObjectDeleted: f.has("orphaned"),
+		}
 	case "cluster":
 		w.ClusterID = uint64(f.number("of", ourCluster))
 	case "restored":
@@ -219,7 +222,8 @@ func (f fields) into(w *State) error {
 		w.TLS = TLSState{DesiredModes: f.modes(), ClientCertReady: f.has("client-certs"), PeerCertReady: f.has("peer-certs")}
 	case "auth":
 		w.Auth = AuthState{
-			EnabledInSpec: f.has("wanted"), PasswordAvailable: f.has("ready"), EnabledByOperator: f.has("kept"), StatusKnown: f.has("known"), Enabled: f.has("enabled"),
+			EnabledInSpec: f.has("wanted"), PasswordAvailable: f.has("ready"), EnabledByOperator: f.has("kept"),
+			StatusKnown: f.has("known"), Enabled: f.has("enabled"),
 			PasswordAccepted: f.has("accepted"), PasswordUpToDate: f.has("current"),
 		}
 	case "auth-trouble":
@@ -240,8 +244,9 @@ func (f fields) into(w *State) error {
 		w.PreUpdateBackup = f.backup()
 	case "keyspace-backups":
 		w.KeyspaceBackups = KeyspaceBackups{
-			DeletingKeyspaces: strings.Fields(strings.ReplaceAll(f.text("deleting", ""), ",", " ")), LiveKeyspaces: strings.Fields(f.text("live", "")),
-			ListError: f.text("error", ""), ClusterDeletedAt: f.ago("since", time.Minute),
+			DeletingKeyspaces: strings.Fields(strings.ReplaceAll(f.text("deleting", ""), ",", " ")),
+			LiveKeyspaces:     strings.Fields(f.text("live", "")),
+			ListError:         f.text("error", ""), ClusterDeletedAt: f.ago("since", time.Minute),
 		}
 	case "read-only":
 		w.IsReadOnly = true
@@ -274,21 +279,29 @@ func (f fields) intoOrdinal(w *State, ordinal int) {
 	if state, ok := f.values["pod"]; ok {
 		w.PodsByOrdinal[ordinal] = Pod{
 			ControllerRevision: f.text("rev", "a"), CreatedAt: f.ago("age", 10*time.Minute),
-			Ready: state == "ready", ReadyChangedAt: f.ago("for", time.Minute), WasReady: f.has("was-ready"), Unschedulable: f.has("unscheduled"),
+			Ready: state == "ready", ReadyChangedAt: f.ago("for", time.Minute), WasReady: f.has("was-ready"),
+			Unschedulable:          f.has("unscheduled"),
 			ViolatesTopologySpread: f.has("violates-spread"),
-			Running:                state == "ready" || state == "starting", StartedAt: f.ago("started", 0), ExitCode: f.number("exit", 0), WaitingReason: f.text("waiting", ""),
+			Running:                state == "ready" || state == "starting", StartedAt: f.ago("started", 0),
+			ExitCode: f.number("exit", 0), WaitingReason: f.text("waiting", ""),
 			Terminating: f.has("ending"), TerminatingSince: f.ago("ending", 0),
-			PendingRestartReason: map[string]RestartReason{"": RestartForQuota, "grow": RestartForFileSystemResize, "grow-unused": RestartForOfflineExpansion, "no": ""}[f.text("restart", "no")], HasExpansionFinalizer: f.has("kept"), StartError: f.text("refused", ""), NodeDeleted: f.text("node", "") == "gone", NodeUnreachable: f.text("node", "") == "down",
+			PendingRestartReason: map[string]RestartReason{
+				"": RestartForQuota, "grow": RestartForFileSystemResize, "grow-unused": RestartForOfflineExpansion, "no": "",
+			}[f.text("restart", "no")], HasExpansionFinalizer: f.has("kept"), StartError: f.text("refused", ""),
+			NodeDeleted: f.text("node", "") == "gone", NodeUnreachable: f.text("node", "") == "down",
 			TLSModes: f.modes(),
 		}
 	}
 	if f.has("vol") {
 		v := Volume{
 			CreatedAt: f.ago("vol-age", 10*time.Minute), RequestedBytes: int64(f.number("vol", 10)),
-			Expandable: !f.has("fixed"), Terminating: f.has("vol-ending"), PersistentVolumeLost: f.has("vol-lost"), OwnedByCluster: f.has("owned"), MissingOperatorMetadata: f.has("prunable"), HasFinalizer: f.has("vol-held"), MemberID: f.id("member"),
+			Expandable: !f.has("fixed"), Terminating: f.has("vol-ending"), PersistentVolumeLost: f.has("vol-lost"),
+			OwnedByCluster: f.has("owned"), MissingOperatorMetadata: f.has("prunable"),
+			HasFinalizer: f.has("vol-held"), MemberID: f.id("member"),
 			NodeDeleted: f.text("vol-node", "") == "gone", StorageClassDiffers: f.text("vol-class", "") == "other",
 			CapacityBytes: int64(f.number("vol-has", f.number("vol", 10))), UsesPeerTLS: f.has("https") != f.has("vol-differs"),
-			ClusterTokenDiffers: f.has("other-token"), RestoreHistoryIncomplete: f.has("lacks-requests"), Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
+			ClusterTokenDiffers: f.has("other-token"), RestoreHistoryIncomplete: f.has("lacks-requests"),
+			Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
 		}
 		if f.has("recorded") || f.has("unrecorded") {
 			v.MemberID = f.id("recorded")
@@ -317,7 +330,8 @@ func (f fields) intoOrdinal(w *State, ordinal int) {
 			ID: f.id("member"), Ordinal: ordinal, IsLearner: f.has("learner"), HasStarted: !f.has("unstarted"),
 			Responsive: !f.has("silent") && !f.has("unstarted"), IsLeader: f.has("leader"), LagEntries: uint64(f.number("lag", 0)),
 			HasNoLeader: f.has("leaderless"), UsesPeerTLS: f.has("https"), PeerURLMismatch: f.has("other-url"),
-			DBSizeBytes: int64(f.number("db", 0)), DBSizeInUseBytes: int64(f.number("used", f.number("db", 0))), QuotaBytes: int64(f.number("quota", 0)),
+			DBSizeBytes: int64(f.number("db", 0)), DBSizeInUseBytes: int64(f.number("used", f.number("db", 0))),
+			QuotaBytes:       int64(f.number("quota", 0)),
 			HistoryCompacted: f.has("compacted"),
 		})
 	}

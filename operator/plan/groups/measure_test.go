@@ -10,14 +10,15 @@ import (
 
 // sample returns a CounterSample of two members with two CPUs each, taken after the given number of seconds.
 func sample(seconds float64, change ...func(*CounterSample)) CounterSample {
-	s := CounterSample{SampledAt: noon.Add(time.Duration(seconds) * time.Second), DefaultKeyspaceRevision: int64(1 + 5*seconds), ClusterLoad: member.ClusterLoad{
-		AtNewestFeatureLevel: true,
-		Groups:               []member.RaftGroup{{ID: 1, LeaderID: 7}, {ID: 2, LeaderID: 8}},
-		Keyspaces:            []member.KeyspacePlacement{{Name: "a", GroupID: 2, Revision: int64(9 + 30*seconds), SizeBytes: 4}},
-		CPUUsageByMember: map[member.ID]member.CPUUsage{
-			7: {TotalSeconds: 100 + 1.5*seconds, AvailableCPUs: 2}, 8: {TotalSeconds: 0.5 * seconds, AvailableCPUs: 2},
-		},
-	}}
+	s := CounterSample{SampledAt: noon.Add(time.Duration(seconds) * time.Second),
+		DefaultKeyspaceRevision: int64(1 + 5*seconds), ClusterLoad: member.ClusterLoad{
+			AtNewestFeatureLevel: true,
+			Groups:               []member.RaftGroup{{ID: 1, LeaderID: 7}, {ID: 2, LeaderID: 8}},
+			Keyspaces:            []member.KeyspacePlacement{{Name: "a", GroupID: 2, Revision: int64(9 + 30*seconds), SizeBytes: 4}},
+			CPUUsageByMember: map[member.ID]member.CPUUsage{
+				7: {TotalSeconds: 100 + 1.5*seconds, AvailableCPUs: 2}, 8: {TotalSeconds: 0.5 * seconds, AvailableCPUs: 2},
+			},
+		}}
 	for _, fn := range change {
 		fn(&s)
 	}
@@ -27,7 +28,10 @@ func sample(seconds float64, change ...func(*CounterSample)) CounterSample {
 func TestMeasure(t *testing.T) {
 	want := &LoadMeasurement{
 		MeasuredAt: noon.Add(100 * time.Second), UpgradeFinished: true, MinCPUUtilization: 0.25,
-		Groups:    []GroupLoad{{ID: 1, LeaderCPUsUsed: 1.5, LeaderCPUUtilization: 0.75, DefaultKeyspaceWriteRate: 5}, {ID: 2, LeaderCPUsUsed: 0.5, LeaderCPUUtilization: 0.25}},
+		Groups: []GroupLoad{
+			{ID: 1, LeaderCPUsUsed: 1.5, LeaderCPUUtilization: 0.75, DefaultKeyspaceWriteRate: 5},
+			{ID: 2, LeaderCPUsUsed: 0.5, LeaderCPUUtilization: 0.25},
+		},
 		Keyspaces: []KeyspaceLoad{{Name: "a", GroupID: 2, WritesPerSecond: 30, SizeBytes: 4}, {Name: "new", GroupID: 1}},
 	}
 	end := sample(100, func(s *CounterSample) {

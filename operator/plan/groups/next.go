@@ -71,7 +71,9 @@ func Next(w State) Decision {
 	case w.HasUnreadyMembers:
 		return Decision{Reason: "MembersMissing", Message: "waiting for all members to be ready before changing the Raft groups"}
 	case w.ClusterChanging:
-		return Decision{Reason: "ClusterChanging", Message: "waiting for other cluster operations to finish before changing the Raft groups"}
+		return Decision{
+			Reason: "ClusterChanging", Message: "waiting for other cluster operations to finish before changing the Raft groups",
+		}
 	case w.Load == nil:
 		return Decision{Reason: ReasonMeasuringLoad, Message: "measuring the load on the Raft group leaders"}
 	case w.Now.Before(w.GroupsChangedAt.Add(loadSettleDelay)):
@@ -152,7 +154,8 @@ func (w *State) pickKeyspaceToMove(group uint32, gap float64) (best *KeyspaceLoa
 	remainingGap := func(k *KeyspaceLoad) float64 { return math.Abs(gap - 2*k.WritesPerSecond) }
 	for i := range w.Load.Keyspaces {
 		k := &w.Load.Keyspaces[i]
-		if k.GroupID != group || k.MoveFailed || k.WritesPerSecond == 0 || k.WritesPerSecond > maxMovedWriteRateFraction*gap || k.SizeBytes > w.FreeBytes {
+		if k.GroupID != group || k.MoveFailed || k.WritesPerSecond == 0 ||
+			k.WritesPerSecond > maxMovedWriteRateFraction*gap || k.SizeBytes > w.FreeBytes {
 			continue
 		}
 		if best == nil || remainingGap(k) < remainingGap(best) {
@@ -168,14 +171,16 @@ func (w *State) planAddGroup(all []groupWithWriteRate) (d Decision, ok bool) {
 	switch {
 	case w.changedSinceMeasurement(), len(all) >= min(w.MaxGroups, w.VoterCount), w.VoterCount < minVotersToAddGroup:
 		return d, false
-	case busiest.LeaderCPUUtilization < addGroupCPUThreshold, w.Load.MinCPUUtilization > busiest.LeaderCPUUtilization-minCPUUtilizationDifference, !busiest.isWriteHeavy():
+	case busiest.LeaderCPUUtilization < addGroupCPUThreshold,
+		w.Load.MinCPUUtilization > busiest.LeaderCPUUtilization-minCPUUtilizationDifference, !busiest.isWriteHeavy():
 		return d, false
 	case w.pickKeyspaceToMove(busiest.ID, busiest.writesPerSecond) == nil:
 		return Decision{Reason: reasonNoMovableKeyspace, Message: fmt.Sprintf("the leader of Raft group %d is overloaded, but none of the "+
 			"group's keyspaces can be moved", busiest.ID)}, true
 	case !w.Load.UpgradeFinished:
-		return Decision{Reason: reasonUpgradeUnfinished, Message: "another Raft group would help, but cannot be added until the upgrade is " +
-			"finished; set spec.update.finishUpgrade"}, true
+		return Decision{Reason: reasonUpgradeUnfinished,
+			Message: "another Raft group would help, but cannot be added until the upgrade is " +
+				"finished; set spec.update.finishUpgrade"}, true
 	}
 	return Decision{
 		Action: AddGroup, SourceGroupID: busiest.ID, Reason: reasonLeaderOverloaded,

@@ -12,8 +12,12 @@ var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 // busy returns a three-member cluster whose only leader is overloaded.
 func busy(change ...func(*State)) State {
 	w := State{Now: noon, MaxGroups: 3, VoterCount: 3, FreeBytes: 1000, Load: &LoadMeasurement{
-		MeasuredAt: noon, UpgradeFinished: true, MinCPUUtilization: 0.2, Groups: []GroupLoad{{ID: 1, LeaderCPUsUsed: 0.15, LeaderCPUUtilization: 0.9, DefaultKeyspaceWriteRate: 10}},
-		Keyspaces: []KeyspaceLoad{{Name: "a", GroupID: 1, WritesPerSecond: 600, SizeBytes: 10}, {Name: "b", GroupID: 1, WritesPerSecond: 500, SizeBytes: 10}, {Name: "c", GroupID: 1, WritesPerSecond: 100, SizeBytes: 10}},
+		MeasuredAt: noon, UpgradeFinished: true, MinCPUUtilization: 0.2,
+		Groups: []GroupLoad{{ID: 1, LeaderCPUsUsed: 0.15, LeaderCPUUtilization: 0.9, DefaultKeyspaceWriteRate: 10}},
+		Keyspaces: []KeyspaceLoad{
+			{Name: "a", GroupID: 1, WritesPerSecond: 600, SizeBytes: 10}, {Name: "b", GroupID: 1, WritesPerSecond: 500, SizeBytes: 10},
+			{Name: "c", GroupID: 1, WritesPerSecond: 100, SizeBytes: 10},
+		},
 	}}
 	for _, fn := range change {
 		fn(&w)
@@ -53,7 +57,10 @@ func TestNext(t *testing.T) {
 		{"two members", []func(*State){func(w *State) { w.VoterCount = 2 }}, "- Enough"},
 		{"small members with few writes", []func(*State){all(func(k *KeyspaceLoad) { k.WritesPerSecond /= 10 })}, "- Enough"},
 		{"one keyspace that writes", []func(*State){func(w *State) { w.Load.Keyspaces = w.Load.Keyspaces[:1] }}, "- NothingToMove"},
-		{"only default writes", []func(*State){func(w *State) { w.Load.Keyspaces, w.Load.Groups[0].DefaultKeyspaceWriteRate = nil, 900 }}, "- NothingToMove"},
+		{
+			"only default writes",
+			[]func(*State){func(w *State) { w.Load.Keyspaces, w.Load.Groups[0].DefaultKeyspaceWriteRate = nil, 900 }}, "- NothingToMove",
+		},
 		{"an upgrade that is not finished", []func(*State){func(w *State) { w.Load.UpgradeFinished = false }}, "- UpgradeUnfinished"},
 		{"no room for a second copy", []func(*State){func(w *State) { w.FreeBytes = 9 }}, "- NothingToMove"},
 		{"members that are missing", []func(*State){func(w *State) { w.HasUnreadyMembers = true }}, "- MembersMissing"},
@@ -62,18 +69,44 @@ func TestNext(t *testing.T) {
 
 		{"a new group", []func(*State){withSecondGroup, after(loadSettleDelay)}, "MoveKeyspace a 1>2 LoadUneven"},
 		{"a new group a moment ago", []func(*State){withSecondGroup, after(loadSettleDelay - 1)}, "- Settling"},
-		{"a new group, and members that are missing", []func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.HasUnreadyMembers = true }}, "- MembersMissing"},
-		{"a new group, and a restore", []func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.ClusterChanging = true }}, "- ClusterChanging"},
-		{"a new group, and no room", []func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.FreeBytes = -1 }}, "- Even"},
-		{"a new group, and a keyspace that is too large", []func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.Load.Keyspaces[0].SizeBytes = 1001 }}, "MoveKeyspace b 1>2 LoadUneven"},
-		{"a new group, and a keyspace that could not be moved", []func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.Load.Keyspaces[0].MoveFailed = true }}, "MoveKeyspace b 1>2 LoadUneven"},
-		{"after the first move", []func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.Load.Keyspaces[0].GroupID = 2 }}, "- Even"},
-		{"two uneven groups with little to do", []func(*State){withSecondGroup, func(w *State) { w.Load.Groups[0].LeaderCPUUtilization = 0.39 }}, "- Even"},
+		{
+			"a new group, and members that are missing",
+			[]func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.HasUnreadyMembers = true }}, "- MembersMissing",
+		},
+		{
+			"a new group, and a restore",
+			[]func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.ClusterChanging = true }}, "- ClusterChanging",
+		},
+		{
+			"a new group, and no room",
+			[]func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.FreeBytes = -1 }}, "- Even",
+		},
+		{
+			"a new group, and a keyspace that is too large",
+			[]func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.Load.Keyspaces[0].SizeBytes = 1001 }},
+			"MoveKeyspace b 1>2 LoadUneven",
+		},
+		{
+			"a new group, and a keyspace that could not be moved",
+			[]func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.Load.Keyspaces[0].MoveFailed = true }},
+			"MoveKeyspace b 1>2 LoadUneven",
+		},
+		{
+			"after the first move",
+			[]func(*State){withSecondGroup, after(loadSettleDelay), func(w *State) { w.Load.Keyspaces[0].GroupID = 2 }}, "- Even",
+		},
+		{
+			"two uneven groups with little to do",
+			[]func(*State){withSecondGroup, func(w *State) { w.Load.Groups[0].LeaderCPUUtilization = 0.39 }}, "- Even",
+		},
 		{"two even groups with too much to do, measured before the last move", []func(*State){withSecondGroup, func(w *State) {
 			w.Load.Keyspaces[0].GroupID, w.GroupsChangedAt, w.Now = 2, noon, noon.Add(loadSettleDelay)
 		}}, "- Even"},
 		{"two uneven groups, and a leader with many reads", []func(*State){withSecondGroup, readHeavy}, "- Even"},
-		{"two even groups with too much to do", []func(*State){withSecondGroup, func(w *State) { w.Load.Keyspaces[0].GroupID = 2 }}, "AddGroup LeaderBusy"},
+		{
+			"two even groups with too much to do",
+			[]func(*State){withSecondGroup, func(w *State) { w.Load.Keyspaces[0].GroupID = 2 }}, "AddGroup LeaderBusy",
+		},
 	} {
 		if got := render(Next(busy(c.change...))); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)

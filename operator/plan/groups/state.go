@@ -123,7 +123,10 @@ func MeasureLoad(before, after CounterSample) *LoadMeasurement {
 		if !known || leaders[g.ID] != g.LeaderID {
 			return nil
 		}
-		next := GroupLoad{ID: g.ID, LeaderCPUsUsed: cpus, LeaderCPUUtilization: min(1, cpus/min(after.CPUUsageByMember[g.LeaderID].AvailableCPUs, maxCPUsPerGroup))}
+		next := GroupLoad{
+			ID: g.ID, LeaderCPUsUsed: cpus,
+			LeaderCPUUtilization: min(1, cpus/min(after.CPUUsageByMember[g.LeaderID].AvailableCPUs, maxCPUsPerGroup)),
+		}
 		if g.ID == member.FirstGroupID {
 			next.DefaultKeyspaceWriteRate = max(0, float64(after.DefaultKeyspaceRevision-before.DefaultKeyspaceRevision)/seconds)
 		}

@@ -50,7 +50,8 @@ func TestOversizedBundleDoesNotStopRotation(t *testing.T) {
 			t.Errorf("%s: the first added CA is trusted: %t", name, got)
 		}
 	}
-	if d := Next(State{ObservedKeyspace: &member.Keyspace{}, CABundleTooLarge: true}); !d.KeyspaceReady || !strings.HasSuffix(d.Message, "the bundle exceeds 64Ki") {
+	if d := Next(State{ObservedKeyspace: &member.Keyspace{}, CABundleTooLarge: true}); !d.KeyspaceReady ||
+		!strings.HasSuffix(d.Message, "the bundle exceeds 64Ki") {
 		t.Errorf("got %+v", d)
 	}
 }

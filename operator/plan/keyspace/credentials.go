@@ -71,8 +71,10 @@ func (a Credentials) MergeIntoSecretData(data map[string][]byte) map[string][]by
 		out = map[string][]byte{}
 	}
 	for key, value := range map[string][]byte{
-		secretKeyEndpoint: []byte(a.Endpoint), secretKeyCABundle: all, secretKeyCAPrivateKey: a.SigningCA.Key, secretKeyTrustedCAs: a.TrustedCAs,
-		secretKeyCertificate: a.ClientCert.Cert, secretKeyPrivateKey: a.ClientCert.Key, secretKeyNextCACert: a.NextSigningCA.Cert, secretKeyNextCAPrivateKey: a.NextSigningCA.Key,
+		secretKeyEndpoint: []byte(a.Endpoint), secretKeyCABundle: all, secretKeyCAPrivateKey: a.SigningCA.Key,
+		secretKeyTrustedCAs:  a.TrustedCAs,
+		secretKeyCertificate: a.ClientCert.Cert, secretKeyPrivateKey: a.ClientCert.Key,
+		secretKeyNextCACert: a.NextSigningCA.Cert, secretKeyNextCAPrivateKey: a.NextSigningCA.Key,
 		secretKeyHyperShiftCABundle: all, secretKeyHyperShiftCert: a.ClientCert.Cert, secretKeyHyperShiftPrivateKey: a.ClientCert.Key,
 	} {
 		if len(value) == 0 {
@@ -103,7 +105,9 @@ func (a Credentials) HoldsTrustedCAKey(trusted []byte, now time.Time) bool {
 // the keyspace trusts both CAs, then the client certificate is reissued. The old CA stays trusted until it
 // expires, because clients may have signed their own certificates with it. If there is no usable CA, the
 // Secret was deleted or corrupted, and only the new CA is trusted.
-func (a Credentials) RenewIfNeeded(keyspace, endpoint string, serverCAs, trusted []byte, l pki.Lifetimes, now time.Time) (Credentials, error) {
+func (a Credentials) RenewIfNeeded(
+	keyspace, endpoint string, serverCAs, trusted []byte, l pki.Lifetimes, now time.Time,
+) (Credentials, error) {
 	a.Endpoint, a.ServerCAs = endpoint, serverCAs
 	if len(serverCAs) == 0 {
 		return Credentials{Endpoint: endpoint}, nil
@@ -127,7 +131,9 @@ func (a Credentials) RenewIfNeeded(keyspace, endpoint string, serverCAs, trusted
 	if a.ClientCert.KeyMatchesCert() && pki.IsSignedBy(a.ClientCert.Cert, a.SigningCA.Cert) && !pki.NeedsRenewal(a.ClientCert.Cert, now) {
 		return a, nil
 	}
-	a.ClientCert, err = pki.IssueCertificate(a.SigningCA, pki.CertRequest{CommonName: clientCertCommonName, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, l.LeafCertificate, now)
+	a.ClientCert, err = pki.IssueCertificate(a.SigningCA, pki.CertRequest{
+		CommonName: clientCertCommonName, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}, l.LeafCertificate, now)
 	if err != nil {
 		return a, fmt.Errorf("issue the keyspace's client certificate: %w", err)
 	}

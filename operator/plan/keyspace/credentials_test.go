@@ -71,7 +71,8 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 	if string(s["endpoint"]) != url || !bytes.Equal(s["ca.crt"], append(bytes.Clone(a.SigningCA.Cert), members.Cert...)) {
 		t.Errorf("endpoint %s, ca.crt\n%s", s["endpoint"], s["ca.crt"])
 	}
-	if signer := (pki.KeyPair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.KeyMatchesCert() { // Kamaji reads these two keys as a CA key pair
+	// Kamaji reads these two keys as a CA key pair.
+	if signer := (pki.KeyPair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.KeyMatchesCert() {
 		t.Error("ca.key does not belong to the first certificate of ca.crt")
 	}
 	for key, same := range map[string]string{"etcd-client.crt": "tls.crt", "etcd-client.key": "tls.key", "etcd-client-ca.crt": "ca.crt"} {
@@ -137,7 +138,8 @@ func TestDeletingTheSecretRevokesTheOldCA(t *testing.T) {
 		}
 		o.trusted = a.TrustedCAs
 		if o.accepts(old, start) || !o.accepts(a.ClientCert, start) {
-			t.Errorf("%s: the old certificate opens the keyspace: %v; the new one: %v", name, o.accepts(old, start), o.accepts(a.ClientCert, start))
+			t.Errorf("%s: the old certificate opens the keyspace: %v; the new one: %v", name, o.accepts(old, start),
+				o.accepts(a.ClientCert, start))
 		}
 	}
 }
@@ -146,7 +148,8 @@ func TestWithoutTLSTheSecretHasTheEndpointOnly(t *testing.T) {
 	o := &fixture{t: t, members: newCA(t, "members").Cert}
 	o.reconcile(start)
 	a, err := ReadCredentials(o.secret).RenewIfNeeded("a", "http://a:2379", nil, o.trusted, lifetimes, start)
-	if data := a.MergeIntoSecretData(nil); err != nil || len(data) != 1 || string(data["endpoint"]) != "http://a:2379" || a.MatchSecretData(o.secret) {
+	if data := a.MergeIntoSecretData(nil); err != nil || len(data) != 1 ||
+		string(data["endpoint"]) != "http://a:2379" || a.MatchSecretData(o.secret) {
 		t.Errorf("got %v, %v", data, err)
 	}
 }

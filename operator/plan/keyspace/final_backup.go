@@ -84,12 +84,19 @@ func (w *State) planFinalBackup() (d Decision, done bool) {
 		return Decision{
 			Reason: v1alpha1.ReasonKeyspaceNoSecret, Stalled: true,
 			Message: fmt.Sprintf("Cannot delete keyspace %s, because this object has no Secret for the final backup; set "+
-				"spec.deletionPolicy to Retain to keep the data for a new object with this name, or to Delete to delete it without a backup", w.Name),
+				"spec.deletionPolicy to Retain to keep the data for a new object with this name, "+
+				"or to Delete to delete it without a backup", w.Name),
 		}, false
 	case b.State == BackupMissing:
-		return Decision{Action: CreateFinalBackup, Reason: v1alpha1.ReasonKeyspaceAwaitingFinalBackup, Message: fmt.Sprintf("Taking a final backup of keyspace %s before deleting it", w.Name)}, false
+		return Decision{
+			Action: CreateFinalBackup, Reason: v1alpha1.ReasonKeyspaceAwaitingFinalBackup,
+			Message: fmt.Sprintf("Taking a final backup of keyspace %s before deleting it", w.Name),
+		}, false
 	case b.State == BackupRunning:
-		return Decision{Reason: v1alpha1.ReasonKeyspaceAwaitingFinalBackup, Message: fmt.Sprintf("Keyspace %s will be deleted after MetaStoreBackup %s completes: %s", w.Name, b.Name, b.StatusMessage)}, false
+		return Decision{
+			Reason:  v1alpha1.ReasonKeyspaceAwaitingFinalBackup,
+			Message: fmt.Sprintf("Keyspace %s will be deleted after MetaStoreBackup %s completes: %s", w.Name, b.Name, b.StatusMessage),
+		}, false
 	case b.State == BackupComplete:
 		next := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
 		if b.IsLastAttempt {
@@ -104,6 +111,7 @@ func (w *State) planFinalBackup() (d Decision, done bool) {
 	return Decision{
 		Reason: v1alpha1.ReasonKeyspaceFinalBackupFailed, Stalled: true,
 		Message: fmt.Sprintf("Cannot delete keyspace %s, because its final backup %s failed: %s; delete that MetaStoreBackup to "+
-			"retry, or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete it without a backup", w.Name, b.Name, b.StatusMessage),
+			"retry, or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete it without a backup",
+			w.Name, b.Name, b.StatusMessage),
 	}, false
 }

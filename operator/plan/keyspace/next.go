@@ -12,15 +12,24 @@ func Next(w State) Decision {
 	case w.Deleting:
 		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(planDeletion(&w))
 	case w.DeleteDataOnDeletion && !w.HasFinalizer && !w.NeverServedByCluster:
-		return Decision{Action: AddFinalizer, Reason: v1alpha1.ReasonKeyspaceAddingFinalizer, Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace"}
+		return Decision{
+			Action: AddFinalizer, Reason: v1alpha1.ReasonKeyspaceAddingFinalizer,
+			Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace",
+		}
 	case !w.DeleteDataOnDeletion && w.HasFinalizer:
-		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataRetained, Message: "Removing the finalizer, so that the data is kept " +
-			"when the MetaStoreKeyspace is deleted"})
-	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionReason != nil): // apply new limits even if the Secret cannot be written, so that a tenant cannot evade them
-		return Decision{Action: UpdateLimits, Reason: v1alpha1.ReasonKeyspaceLimitsDiffer, Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
+		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(Decision{Action: RemoveFinalizer,
+			Reason: v1alpha1.ReasonKeyspaceDataRetained, Message: "Removing the finalizer, so that the data is kept " +
+				"when the MetaStoreKeyspace is deleted"})
+	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionReason != nil):
+		// Apply new limits even if the Secret cannot be written, so that a tenant cannot evade them.
+		return Decision{
+			Action: UpdateLimits, Reason: v1alpha1.ReasonKeyspaceLimitsDiffer,
+			Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name),
+		}
 	case w.OrphanedSecretHasFinalizer:
-		return Decision{Action: RemoveSecretFinalizer, Reason: v1alpha1.ReasonKeyspaceSecretLeftOver, Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
-			"belongs to a previous object with this name", w.SecretName)}
+		return Decision{Action: RemoveSecretFinalizer, Reason: v1alpha1.ReasonKeyspaceSecretLeftOver,
+			Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
+				"belongs to a previous object with this name", w.SecretName)}
 	}
 	waitReasons := []*WaitReason{w.ClusterRejectionReason, w.ClusterUnreachableReason}
 	// A new keyspace also waits until the cluster reports that keyspace host names resolve. Until then, the
@@ -46,17 +55,23 @@ func (h *WaitReason) waitDecision() Decision {
 func planActiveKeyspace(w *State) Decision {
 	switch p := w.ObservedKeyspace; {
 	case w.IsEmptinessUnknown():
-		return Decision{Reason: v1alpha1.ReasonKeyspaceContentsUnknown, Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name)}
+		return Decision{
+			Reason:  v1alpha1.ReasonKeyspaceContentsUnknown,
+			Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name),
+		}
 	case w.HasUnexpectedData():
 		return Decision{
 			Action: SkipBootstrapRestore, Reason: v1alpha1.ReasonKeyspaceDataFound, EmitWarningEvent: true,
-			Message: fmt.Sprintf("Keyspace %s already contains data, possibly from a previous object with this name; skipping the restore in spec.bootstrap", w.Name),
+			Message: fmt.Sprintf(
+				"Keyspace %s already contains data, possibly from a previous object with this name; "+
+					"skipping the restore in spec.bootstrap", w.Name),
 		}
 	case w.SecretCAUntrusted:
 		return Decision{
 			Reason: v1alpha1.ReasonKeyspaceSecretTaken, Stalled: true,
-			Message: fmt.Sprintf("Secret %s has no owner, and the keyspace does not trust its CA; replace it with the copy that matches the data, "+
-				"or delete it to get a new CA, which invalidates all client certificates", w.SecretName),
+			Message: fmt.Sprintf(
+				"Secret %s has no owner, and the keyspace does not trust its CA; replace it with the copy that matches the data, "+
+					"or delete it to get a new CA, which invalidates all client certificates", w.SecretName),
 		}
 	case w.SecretNameConflict:
 		return Decision{
@@ -65,9 +80,16 @@ func planActiveKeyspace(w *State) Decision {
 				"delete this object with spec.deletionPolicy Retain and recreate it with another spec.secretName", w.SecretName),
 		}
 	case w.SecretNeedsWrite:
-		return Decision{Action: WriteSecret, Reason: v1alpha1.ReasonKeyspaceSecretDiffers, Message: fmt.Sprintf("Writing the keyspace's endpoint and credentials to Secret %s", w.SecretName)}
+		return Decision{
+			Action: WriteSecret, Reason: v1alpha1.ReasonKeyspaceSecretDiffers,
+			Message: fmt.Sprintf("Writing the keyspace's endpoint and credentials to Secret %s", w.SecretName),
+		}
 	case p == nil && w.ClusterIsStandby:
-		return Decision{Reason: v1alpha1.ReasonKeyspaceAwaitingSource, Message: fmt.Sprintf("The cluster has spec.replicaOf; waiting until it receives keyspace %s from its source, or is promoted", w.Name)}
+		return Decision{
+			Reason: v1alpha1.ReasonKeyspaceAwaitingSource,
+			Message: fmt.Sprintf(
+				"The cluster has spec.replicaOf; waiting until it receives keyspace %s from its source, or is promoted", w.Name),
+		}
 	case p == nil && w.PreviouslyCreated:
 		return Decision{
 			Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceCreating, EmitWarningEvent: true,
@@ -80,11 +102,19 @@ func planActiveKeyspace(w *State) Decision {
 				"metastore keyspace undelete %[1]s --as NEW-NAME", w.Name),
 		}
 	case p == nil:
-		return Decision{Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceCreating, Message: fmt.Sprintf("Creating keyspace %s", w.Name)}
+		return Decision{
+			Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceCreating, Message: fmt.Sprintf("Creating keyspace %s", w.Name),
+		}
 	case p.IsImporting && w.PendingLimitsUpdate != nil:
-		return Decision{Action: UpdateLimits, Reason: v1alpha1.ReasonKeyspaceLimitsDiffer, Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
+		return Decision{
+			Action: UpdateLimits, Reason: v1alpha1.ReasonKeyspaceLimitsDiffer,
+			Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name),
+		}
 	case p.IsImporting:
-		return Decision{Reason: v1alpha1.ReasonKeyspaceImporting, Message: fmt.Sprintf("Keyspace %s is being imported, and is unavailable until the import finishes", w.Name)}
+		return Decision{
+			Reason:  v1alpha1.ReasonKeyspaceImporting,
+			Message: fmt.Sprintf("Keyspace %s is being imported, and is unavailable until the import finishes", w.Name),
+		}
 	case p.HasCorruptAlarm:
 		return Decision{
 			Reason: v1alpha1.ReasonKeyspaceCorrupt, Stalled: true,
@@ -92,9 +122,16 @@ func planActiveKeyspace(w *State) Decision {
 				"corrupt member and disarm the alarm",
 		}
 	case !p.Settings.Equal(w.DesiredSettings):
-		return Decision{Action: UpdateKeyspace, Reason: v1alpha1.ReasonKeyspaceSettingsDiffer, Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
-	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9: // disarm only below 90% of the quota, so that the alarm is not raised again immediately
-		return Decision{Action: DisarmNoSpaceAlarm, Reason: v1alpha1.ReasonKeyspaceBelowQuota, Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
+		return Decision{
+			Action: UpdateKeyspace, Reason: v1alpha1.ReasonKeyspaceSettingsDiffer,
+			Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name),
+		}
+	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9:
+		// Disarm only below 90% of the quota, so that the alarm is not raised again immediately.
+		return Decision{
+			Action: DisarmNoSpaceAlarm, Reason: v1alpha1.ReasonKeyspaceBelowQuota,
+			Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name),
+		}
 	case p.HasNoSpaceAlarm:
 		help := "raise spec.quota, or delete data"
 		if w.AtMaxQuota {
@@ -114,7 +151,8 @@ func planActiveKeyspace(w *State) Decision {
 		message += "; the cluster's limits cap it at " + w.CappedSettingsMessage
 	}
 	if w.CABundleTooLarge {
-		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", secretKeyTrustedCAs, formatBytes(maxCABundleBytes))
+		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s",
+			secretKeyTrustedCAs, formatBytes(maxCABundleBytes))
 	}
 	return Decision{KeyspaceReady: true, Reason: v1alpha1.ReasonKeyspaceServing, Message: message}
 }
@@ -127,9 +165,15 @@ func planDeletion(w *State) Decision {
 	case !w.HasFinalizer:
 		return Decision{Reason: v1alpha1.ReasonKeyspaceDeleting, Message: "The MetaStoreKeyspace is being deleted"}
 	case w.NeverServedByCluster:
-		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceNeverServed, Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
+		return Decision{
+			Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceNeverServed,
+			Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete",
+		}
 	case !w.DeleteDataOnDeletion:
-		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataRetained, Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
+		return Decision{
+			Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataRetained,
+			Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name),
+		}
 	case w.ClusterGone && w.FinalBackupRequired:
 		return Decision{
 			Reason: v1alpha1.ReasonKeyspaceClusterMissing, Stalled: true,
@@ -137,15 +181,25 @@ func planDeletion(w *State) Decision {
 				"PVCs to take the backup, or set spec.deletionPolicy to Retain to delete this object without one", w.Name),
 		}
 	case w.ClusterGone:
-		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceClusterGone, Message: "No cluster holds the keyspace, so there is no data to delete"}
+		return Decision{
+			Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceClusterGone,
+			Message: "No cluster holds the keyspace, so there is no data to delete",
+		}
 	case w.ClusterUnreachableReason != nil:
-		return w.appendClusterDeletionWarning(Decision{Reason: w.ClusterUnreachableReason.Reason, Message: w.ClusterUnreachableReason.Message + "; to delete this object and keep the data, set " +
-			"spec.deletionPolicy to Retain"})
+		return w.appendClusterDeletionWarning(Decision{Reason: w.ClusterUnreachableReason.Reason,
+			Message: w.ClusterUnreachableReason.Message + "; to delete this object and keep the data, set " +
+				"spec.deletionPolicy to Retain"})
 	case w.ObservedKeyspace != nil:
 		if d, done := w.planFinalBackup(); !done {
 			return w.appendClusterDeletionWarning(d)
 		}
-		return Decision{Action: DeleteKeyspace, Reason: v1alpha1.ReasonKeyspaceDeleting, Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
+		return Decision{
+			Action: DeleteKeyspace, Reason: v1alpha1.ReasonKeyspaceDeleting,
+			Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name),
+		}
 	}
-	return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataDeleted, Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name)}
+	return Decision{
+		Action: RemoveFinalizer, Reason: v1alpha1.ReasonKeyspaceDataDeleted,
+		Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name),
+	}
 }

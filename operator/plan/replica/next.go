@@ -77,13 +77,18 @@ func Next(w State) Decision {
 		return Decision{Action: Abort}
 	// Otherwise, two stores that both have the field would take over from each other forever.
 	case !r.HasSource && spec.Promote != "":
-		return Decision{Problem: "spec.replicaOf.promote is set, but this is not a replica; remove spec.replicaOf to keep the store as it is, or remove spec.replicaOf.promote to start replicating"}
+		return Decision{
+			Problem: "spec.replicaOf.promote is set, but this is not a replica; " +
+				"remove spec.replicaOf to keep the store as it is, or remove spec.replicaOf.promote to start replicating",
+		}
 	case spec.Promote == v1alpha1.PromotionForce:
 		return Decision{Action: ForcePromote}
 	case w.SourceProblem != "":
 		return Decision{Problem: w.SourceProblem}
 	case discard != 0 && spec.Promote != "":
-		return Decision{Problem: "spec.replicaOf.discardDataAtRevision cannot be applied while spec.replicaOf.promote is set; remove one of them"}
+		return Decision{
+			Problem: "spec.replicaOf.discardDataAtRevision cannot be applied while spec.replicaOf.promote is set; remove one of them",
+		}
 	case r.Tag != w.Source.Tag:
 		return Decision{Action: Start, DiscardDataAtRevision: discard}
 	case spec.Promote != "" && !isPromotionPending:

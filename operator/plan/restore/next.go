@@ -33,12 +33,15 @@ func (w *State) planClusterRestore() Decision {
 	_, filling := w.JobsByKind[RestoreVolumeJob]
 	switch {
 	case w.ProgressMarker == nil && filling:
-		return failedDecision(v1alpha1.RestoreStepFill, Failure{v1alpha1.ReasonRestoreMarkerLost, "The first member's PVC, or its restore annotation, was deleted during the restore"})
+		return failedDecision(v1alpha1.RestoreStepFill, Failure{
+			v1alpha1.ReasonRestoreMarkerLost, "The first member's PVC, or its restore annotation, was deleted during the restore",
+		})
 	case w.ProgressMarker == nil:
 		return w.prepareClusterRestore()
 	case w.Cluster == nil:
-		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreClusterMissing, "The MetaStoreCluster was deleted; the restore "+
-			"continues when it is recreated")
+		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MissingObjectTimeout,
+			v1alpha1.ReasonRestoreClusterMissing, "The MetaStoreCluster was deleted; the restore "+
+				"continues when it is recreated")
 	case w.Cluster.Paused:
 		return w.waitDecision(w.CurrentStep, 0, v1alpha1.ReasonRestoreClusterPaused, "Waiting for the cluster to be unpaused")
 	case w.ProgressMarker.RollbackCause != nil:
@@ -52,7 +55,8 @@ func (w *State) planClusterRestore() Decision {
 	case plan.RestoreServing:
 		return w.deletePreviousData()
 	}
-	return w.waitDecision(v1alpha1.RestoreStepStop, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreMembersStopping, "Stopping all members: %s", w.Cluster.ReadyMessage)
+	return w.waitDecision(v1alpha1.RestoreStepStop, w.Timeouts.MemberStopTimeout,
+		v1alpha1.ReasonRestoreMembersStopping, "Stopping all members: %s", w.Cluster.ReadyMessage)
 }
 
 // prepareClusterRestore handles the start of a cluster restore: it checks the preconditions and verifies the
@@ -68,7 +72,8 @@ func (w *State) prepareClusterRestore() Decision {
 	case verified.Failure != nil:
 		return failedDecision(v1alpha1.RestoreStepVerify, *verified.Failure)
 	case w.Mode == v1alpha1.RestoreNewCluster:
-		out := newDecision(CreatePVC, v1alpha1.RestoreStepFill, v1alpha1.ReasonRestoreVerified, "The backup passed verification; creating the first member's PVC")
+		out := newDecision(CreatePVC, v1alpha1.RestoreStepFill, v1alpha1.ReasonRestoreVerified,
+			"The backup passed verification; creating the first member's PVC")
 		out.MarkerPhase = plan.RestoreStopped
 		return out
 	}
@@ -92,8 +97,10 @@ func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 			return *d
 		}
 	}
-	if c.KeyspaceRevisionError != "" && c.Available { // wait for the keyspace revisions, but time out so that a broken cluster can still be restored
-		d := w.waitDecision(step, w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreKeyspacesUnknown, "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
+	// Wait for the keyspace revisions, but time out so that a broken cluster can still be restored.
+	if c.KeyspaceRevisionError != "" && c.Available {
+		d := w.waitDecision(step, w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreKeyspacesUnknown,
+			"Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
 		if !d.IsWaitOverdue(w.Now) {
 			return d
 		}
@@ -105,7 +112,8 @@ func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 	}
 	if bump > w.RevisionBump {
 		out.RevisionBump = bump
-		out.Message += fmt.Sprintf("; the revision bump is raised to %d, because a keyspace is at revision %d", bump, c.HighestKeyspaceRevision)
+		out.Message += fmt.Sprintf("; the revision bump is raised to %d, because a keyspace is at revision %d", bump,
+			c.HighestKeyspaceRevision)
 	}
 	if bump < c.HighestKeyspaceRevision {
 		out.Message += "; the highest keyspace revision exceeds the limit of the bump, and may go backwards"
@@ -135,42 +143,54 @@ func (w *State) checkClusterPreconditions() *Decision {
 	case c.Deleting:
 		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreClusterDeleting, "The cluster is being deleted")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.BootstrapRestoreName != w.Name:
-		return fail(v1alpha1.ReasonRestoreClusterNotWaiting, "The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
-			"cluster that does, or use mode InPlace")
+		return fail(v1alpha1.ReasonRestoreClusterNotWaiting,
+			"The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
+				"cluster that does, or use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.PVCsTerminating && !c.HasServedClients:
-		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreAwaitingPreviousCluster, "Waiting for the PVCs of a previous cluster with this name to be deleted")
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreAwaitingPreviousCluster,
+			"Waiting for the PVCs of a previous cluster with this name to be deleted")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.AlreadyExecuted:
-		return fail(v1alpha1.ReasonRestoreAlreadyExecuted, "A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
-			"the cluster continues with its volumes; to discard all writes since then, use mode InPlace")
+		return fail(v1alpha1.ReasonRestoreAlreadyExecuted,
+			"A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
+				"the cluster continues with its volumes; to discard all writes since then, use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.HasServedClients:
 		return fail(v1alpha1.ReasonRestoreClusterHasData, "The cluster is already bootstrapped; use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.RecreatedOnExistingPVCs:
-		return fail(v1alpha1.ReasonRestoreClusterHasData, "PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
-			"to reuse them; delete them only if their data is not needed")
+		return fail(v1alpha1.ReasonRestoreClusterHasData,
+			"PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
+				"to reuse them; delete them only if their data is not needed")
 	case w.AlreadyExecuted:
-		return fail(v1alpha1.ReasonRestoreAlreadyExecuted, "A restore with this name and source has already replaced the cluster's data, and is not "+
-			"repeated; to discard all writes since then, create a restore with another name")
+		return fail(v1alpha1.ReasonRestoreAlreadyExecuted,
+			"A restore with this name and source has already replaced the cluster's data, and is not "+
+				"repeated; to discard all writes since then, create a restore with another name")
 	case w.ConflictingRestoreName != "":
-		return wait(0, v1alpha1.ReasonRestoreAwaitingOtherRestore, "Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
-	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServedClients && !w.FirstMemberPVCExists: // wait for the bootstrap restore: a GitOps tool may have applied this older restore at the same time
-		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreAwaitingOtherRestore, "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
-			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
+		return wait(0, v1alpha1.ReasonRestoreAwaitingOtherRestore,
+			"Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
+	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServedClients && !w.FirstMemberPVCExists:
+		// Wait for the bootstrap restore: a GitOps tool may have applied this older restore at the same time.
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreAwaitingOtherRestore,
+			"Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
+				"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.FirstMemberPVCExists:
-		return fail(v1alpha1.ReasonRestoreClusterHasData, "The first member's PVC already exists; delete it if its data is not needed, or use mode InPlace")
+		return fail(v1alpha1.ReasonRestoreClusterHasData,
+			"The first member's PVC already exists; delete it if its data is not needed, or use mode InPlace")
 	case c.Paused:
 		return wait(0, v1alpha1.ReasonRestoreClusterPaused, "Waiting for the cluster to be unpaused")
 	case c.Hibernated && w.Mode == v1alpha1.RestoreInPlace:
 		return wait(0, v1alpha1.ReasonRestoreClusterHibernated, "The cluster is hibernated; set its spec.hibernated to false")
 	case c.IsReplicating && w.Mode == v1alpha1.RestoreInPlace:
-		return fail(v1alpha1.ReasonRestoreClusterReplicating, "The cluster has spec.replicaOf, is a replica or is fenced, and a restore would make it "+
-			"writable next to its primary; promote or unfence it, remove spec.replicaOf, and create the restore again")
+		return fail(v1alpha1.ReasonRestoreClusterReplicating,
+			"The cluster has spec.replicaOf, is a replica or is fenced, and a restore would make it "+
+				"writable next to its primary; promote or unfence it, remove spec.replicaOf, and create the restore again")
 	case c.SpecError != "": // with an invalid spec, the restored member's configuration is not updated
 		return wait(0, v1alpha1.ReasonRestoreClusterConfigInvalid, "The cluster's spec is invalid: "+c.SpecError)
 	case w.Mode == v1alpha1.RestoreInPlace && c.RecreatedOnExistingPVCs && !c.DataLost:
-		return wait(w.Timeouts.MemberStartTimeout, v1alpha1.ReasonRestoreClusterUnknown, w.recreatedClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationClusterID+" from the PVCs")
+		return wait(w.Timeouts.MemberStartTimeout, v1alpha1.ReasonRestoreClusterUnknown,
+			w.recreatedClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationClusterID+" from the PVCs")
 	case w.FirstMemberPVCTerminating:
-		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreMemberPVCDeleted, "The first member's PVC was deleted, and its data will be lost when "+
-			"its pod terminates; if the data is not needed, delete that pod, and the restore starts on a new volume")
+		return wait(w.Timeouts.MissingObjectTimeout, v1alpha1.ReasonRestoreMemberPVCDeleted,
+			"The first member's PVC was deleted, and its data will be lost when "+
+				"its pod terminates; if the data is not needed, delete that pod, and the restore starts on a new volume")
 	case w.MissingObject != nil:
 		return wait(w.Timeouts.MissingObjectTimeout, w.MissingObject.Reason, w.MissingObject.Message)
 	}
@@ -179,7 +199,8 @@ func (w *State) checkClusterPreconditions() *Decision {
 
 // recreatedClusterMessage explains why the data of a recreated MetaStoreCluster must not be replaced yet.
 func (w *State) recreatedClusterMessage() string {
-	return "The MetaStoreCluster was recreated, and its volumes contain data; waiting until it serves, or until the data is known to be lost: " + w.Cluster.ReadyMessage
+	return "The MetaStoreCluster was recreated, and its volumes contain data; waiting until it serves, " +
+		"or until the data is known to be lost: " + w.Cluster.ReadyMessage
 }
 
 // planPreRestoreBackup backs up the current data. It returns nil once that backup is complete.
@@ -188,11 +209,16 @@ func (w *State) planPreRestoreBackup() *Decision {
 	var d Decision
 	switch {
 	case w.PreRestoreBackup == nil:
-		d = newDecision(StartPreRestoreBackup, step, v1alpha1.ReasonRestoreVerified, "The backup passed verification; backing up the cluster before replacing its data")
+		d = newDecision(StartPreRestoreBackup, step, v1alpha1.ReasonRestoreVerified,
+			"The backup passed verification; backing up the cluster before replacing its data")
 	case w.PreRestoreBackup.Failure != nil:
-		d = failedDecision(step, Failure{v1alpha1.ReasonPreRestoreBackupFailed, "The pre-restore backup failed, so nothing was changed: " + w.PreRestoreBackup.Failure.Message})
+		d = failedDecision(step, Failure{
+			v1alpha1.ReasonPreRestoreBackupFailed,
+			"The pre-restore backup failed, so nothing was changed: " + w.PreRestoreBackup.Failure.Message,
+		})
 	case !w.PreRestoreBackup.Complete:
-		d = w.waitDecision(step, w.Timeouts.JobTimeout, v1alpha1.ReasonRestoreBackupRunning, "Backing up the cluster before replacing its data")
+		d = w.waitDecision(step, w.Timeouts.JobTimeout, v1alpha1.ReasonRestoreBackupRunning,
+			"Backing up the cluster before replacing its data")
 	default:
 		return nil
 	}
@@ -204,23 +230,28 @@ func (w *State) restoreVolume() Decision {
 	const step = v1alpha1.RestoreStepFill
 	filled, d := w.runJob(RestoreVolumeJob, step, "Restoring the backup to the first member's volume")
 	switch {
-	case d != nil && d.Action == StartJob && w.MissingObject != nil: // an object that the Job needs, such as a Secret, was deleted after the backup was verified
-		if d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, w.MissingObject.Reason, "%s", w.MissingObject.Message); !d.IsWaitOverdue(w.Now) {
+	case d != nil && d.Action == StartJob && w.MissingObject != nil:
+		// An object that the Job needs, such as a Secret, was deleted after the backup was verified.
+		if d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, w.MissingObject.Reason, "%s",
+			w.MissingObject.Message); !d.IsWaitOverdue(w.Now) {
 			return d
 		}
 		return w.startRollback(step, *w.MissingObject)
 	case d != nil && d.Reason == v1alpha1.ReasonRestoreJobBlocked && d.IsWaitOverdue(w.Now):
-		return w.startRollback(step, Failure{v1alpha1.ReasonRestoreJobBlocked, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
-			"reachable from the first member's node", d.Message, w.Timeouts.JobPodStartTimeout)})
+		return w.startRollback(step,
+			Failure{v1alpha1.ReasonRestoreJobBlocked, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
+				"reachable from the first member's node", d.Message, w.Timeouts.JobPodStartTimeout)})
 	case d != nil:
 		return *d
 	case filled.Failure != nil:
 		return w.startRollback(step, *filled.Failure)
 	case filled.DataRevision <= w.ProgressMarker.PreRestoreRevision:
-		return w.startRollback(step, Failure{v1alpha1.ReasonRestoreRevisionBehind, fmt.Sprintf("The restored revision is %d, but the cluster was at "+
-			"revision %d; use a larger revisionBump", filled.DataRevision, w.ProgressMarker.PreRestoreRevision)})
+		return w.startRollback(step,
+			Failure{v1alpha1.ReasonRestoreRevisionBehind, fmt.Sprintf("The restored revision is %d, but the cluster was at "+
+				"revision %d; use a larger revisionBump", filled.DataRevision, w.ProgressMarker.PreRestoreRevision)})
 	}
-	out := newDecision(WriteProgressMarker, v1alpha1.RestoreStepStart, v1alpha1.ReasonRestoreVolumeWritten, "The first member's volume is restored; starting the member")
+	out := newDecision(WriteProgressMarker, v1alpha1.RestoreStepStart, v1alpha1.ReasonRestoreVolumeWritten,
+		"The first member's volume is restored; starting the member")
 	out.MarkerPhase = plan.RestoreStarting
 	return out
 }
@@ -243,15 +274,22 @@ func (w *State) awaitRestoredMemberServing() Decision {
 	switch late := d.IsWaitOverdue(w.Now); {
 	case !late:
 	case w.ProgressMarker.MemberHasServedClients && w.Cluster.PasswordRejected:
-		d.Reason, d.Message = v1alpha1.ReasonRestorePasswordUnknown, "The restored member is serving, but rejects the operator's credentials: its users "+
-			"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
-			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.restoreDeletionHint()
+		d.Reason, d.Message = v1alpha1.ReasonRestorePasswordUnknown,
+			"The restored member is serving, but rejects the operator's credentials: its users "+
+				"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
+				"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.restoreDeletionHint()
 	case w.ProgressMarker.MemberHasServedClients:
-		d.Reason, d.Message = v1alpha1.ReasonRestoreNotConfirmed, fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
+		d.Reason, d.Message = v1alpha1.ReasonRestoreNotConfirmed,
+			fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s",
+				w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	case w.Cluster.FirstMemberStartedAt.IsZero():
-		d.Reason, d.Message = v1alpha1.ReasonRestorePodMissing, fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
+		d.Reason, d.Message = v1alpha1.ReasonRestorePodMissing,
+			fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	default:
-		return w.startRollback(step, Failure{v1alpha1.ReasonRestoreNotServing, fmt.Sprintf("The restored member did not start serving within %s: %s", w.Timeouts.MemberStartTimeout, w.Cluster.ReadyMessage)})
+		return w.startRollback(step, Failure{
+			v1alpha1.ReasonRestoreNotServing,
+			fmt.Sprintf("The restored member did not start serving within %s: %s", w.Timeouts.MemberStartTimeout, w.Cluster.ReadyMessage),
+		})
 	}
 	return d
 }
@@ -280,7 +318,8 @@ func (w *State) deletePreviousData() Decision {
 			return *d
 		}
 		if finished.Failure != nil {
-			message += fmt.Sprintf("; the previous data could not be deleted from the first member's volume: %s; to delete it, run %s in the member's pod", finished.Failure.Message, w.DeleteOldDataCommand)
+			message += fmt.Sprintf("; the previous data could not be deleted from the first member's volume: %s; "+
+				"to delete it, run %s in the member's pod", finished.Failure.Message, w.DeleteOldDataCommand)
 		}
 	}
 	return Decision{StatusStep: step, Outcome: OutcomeComplete, Reason: v1alpha1.ReasonRestoreComplete, Message: message}
@@ -295,7 +334,8 @@ func (w *State) startRollback(step v1alpha1.RestoreStepName, why Failure) Decisi
 	}
 	d := newDecision(WriteProgressMarker, step, why.Reason, "%s; %s", why.Message, next)
 	d.MarkerPhase, d.RollbackCause = plan.RestoreStopping, &why
-	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped // in these phases no member has run on the restored data, so no client can have written to it
+	// In these phases no member has run on the restored data, so no client can have written to it.
+	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped
 	return d
 }
 
@@ -306,13 +346,15 @@ func (w *State) planRollback() Decision {
 	fill, started := w.JobsByKind[RestoreVolumeJob]
 	switch {
 	case w.ProgressMarker.Phase != plan.RestoreStopped:
-		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreMembersStopping, "Stopping all members to roll back the restore")
+		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreMembersStopping,
+			"Stopping all members to roll back the restore")
 	case started && !fill.Done && !fill.Terminating:
 		d := newDecision(StopJob, step, w.ProgressMarker.RollbackCause.Reason, "Canceling the Job that restores the volume")
 		d.JobKind = RestoreVolumeJob
 		return d
 	case fill.Terminating:
-		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreJobStopping, "Waiting for the Job that restores the volume to stop")
+		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, v1alpha1.ReasonRestoreJobStopping,
+			"Waiting for the Job that restores the volume to stop")
 	case w.Mode == v1alpha1.RestoreNewCluster:
 		return w.planNewClusterRollback()
 	}
@@ -321,8 +363,10 @@ func (w *State) planRollback() Decision {
 	case d != nil:
 		return *d
 	case undone.Failure != nil:
-		return failedDecision(step, Failure{w.ProgressMarker.RollbackCause.Reason, fmt.Sprintf("%s; the rollback Job failed; if the first member's volume has "+
-			"a directory data.before-…, it contains the previous data, and data.written-… contains the restored data: %s", w.ProgressMarker.RollbackCause.Message, undone.Failure.Message)})
+		return failedDecision(step,
+			Failure{w.ProgressMarker.RollbackCause.Reason, fmt.Sprintf("%s; the rollback Job failed; if the first member's volume has "+
+				"a directory data.before-…, it contains the previous data, and data.written-… contains the restored data: %s",
+				w.ProgressMarker.RollbackCause.Message, undone.Failure.Message)})
 	}
 	message := w.ProgressMarker.RollbackCause.Message + "; the cluster is restarting with its previous data"
 	if undone.SuccessMessage != "" {
@@ -348,7 +392,8 @@ func (w *State) planNewClusterRollback() Decision {
 		out.MarkerPhase, out.RollbackCause, out.NoClientWrites = w.ProgressMarker.Phase, w.ProgressMarker.RollbackCause, true
 		return out
 	}
-	message := w.ProgressMarker.RollbackCause.Message + "; the first member's volume is kept, because clients may have written to it: inspect it, " +
+	message := w.ProgressMarker.RollbackCause.Message +
+		"; the first member's volume is kept, because clients may have written to it: inspect it, " +
 		"and delete its PVC if the data is not needed"
 	if checked.SuccessMessage != "" {
 		message += "; " + checked.SuccessMessage
@@ -360,7 +405,8 @@ func (w *State) planNewClusterRollback() Decision {
 // Normal reconciliation of the cluster resumes when the progress marker is removed from the PVC. The Jobs
 // must be deleted because their pods, even finished ones, block the deletion of the PVCs that they mount.
 func (w *State) cleanUpFinishedRestore() Decision {
-	discardPVC := w.ProgressMarker != nil && w.ProgressMarker.RollbackCause != nil && w.ProgressMarker.NoClientWrites && w.Mode == v1alpha1.RestoreNewCluster
+	discardPVC := w.ProgressMarker != nil && w.ProgressMarker.RollbackCause != nil &&
+		w.ProgressMarker.NoClientWrites && w.Mode == v1alpha1.RestoreNewCluster
 	if w.ProgressMarker != nil && !discardPVC {
 		return newDecision(RemoveProgressMarker, "", "Finished", "Resuming normal reconciliation of the cluster")
 	}
@@ -390,10 +436,13 @@ func (w *State) cleanUpFinishedRestore() Decision {
 // rolled back, unless the cluster is already serving the restored data.
 func (w *State) planRestoreDeletion() Decision {
 	switch {
-	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.QuorumRecoveryApproved && !w.Cluster.QuorumRecoveryInProgress:
-		return newDecision(RevokeRecoveryApproval, "", v1alpha1.ReasonRestoreDeleted, "The restore was deleted; revoking the permission to force a new cluster")
+	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.QuorumRecoveryApproved &&
+		!w.Cluster.QuorumRecoveryInProgress:
+		return newDecision(RevokeRecoveryApproval, "", v1alpha1.ReasonRestoreDeleted,
+			"The restore was deleted; revoking the permission to force a new cluster")
 	case w.keepsRestoredDataOnDeletion():
-		return newDecision(RemoveProgressMarker, "", v1alpha1.ReasonRestoreDeleted, "The restore was deleted; keeping the restored data, because clients may have written to it")
+		return newDecision(RemoveProgressMarker, "", v1alpha1.ReasonRestoreDeleted,
+			"The restore was deleted; keeping the restored data, because clients may have written to it")
 	case w.ProgressMarker == nil, w.Cluster == nil:
 		return newDecision(RemoveFinalizer, "", v1alpha1.ReasonRestoreDeleted, "The restore was deleted")
 	case w.ProgressMarker.Phase != plan.RestoreServing && w.ProgressMarker.RollbackCause == nil:
@@ -429,18 +478,22 @@ func (w *State) runJob(t JobKind, step v1alpha1.RestoreStepName, activity string
 		d.JobKind = t
 		return j, &d
 	case !j.Done && j.PodProblem != "" && j.ImageOutdated && !j.Terminating:
-		d := newDecision(StopJob, step, v1alpha1.ReasonRestoreImageChanged, "%s: recreating the Job with the current image, because its pod does not start", activity)
+		d := newDecision(StopJob, step, v1alpha1.ReasonRestoreImageChanged,
+			"%s: recreating the Job with the current image, because its pod does not start", activity)
 		d.JobKind = t
 		return j, &d
 	case !j.Done && j.ResourceRequestsTooSmall && !j.Terminating:
-		d := newDecision(StopJob, step, v1alpha1.ReasonRestorePodForbidden, "%s: recreating the Job with a member's resource requests, because %s", activity, j.PodProblem)
+		d := newDecision(StopJob, step, v1alpha1.ReasonRestorePodForbidden,
+			"%s: recreating the Job with a member's resource requests, because %s", activity, j.PodProblem)
 		d.JobKind = t
 		return j, &d
 	case !j.Done && j.PodProblem != "":
-		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, v1alpha1.ReasonRestoreJobBlocked, "%s is blocked: %s", activity, j.PodProblem)
+		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, v1alpha1.ReasonRestoreJobBlocked, "%s is blocked: %s",
+			activity, j.PodProblem)
 		return j, &d
 	case !j.Done && j.WaitingForPodStart:
-		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, v1alpha1.ReasonRestoreJobBlocked, "%s: waiting for the Job's pod to start", activity)
+		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, v1alpha1.ReasonRestoreJobBlocked,
+			"%s: waiting for the Job's pod to start", activity)
 		return j, &d
 	case !j.Done:
 		d := w.waitDecision(step, w.Timeouts.JobTimeout, v1alpha1.ReasonRestoreJobRunning, "%s", activity)

@@ -36,7 +36,10 @@ type simulation struct {
 
 func newSimulation(seed uint64) *simulation {
 	r := &simulation{random: rand.New(rand.NewPCG(seed, 0)), disk: &volume{}}
-	r.w = State{Now: epoch, Timeouts: DefaultTimeouts(), Name: "r", Mode: v1alpha1.RestoreInPlace, RevisionBump: 10, FirstMemberPVCExists: true, JobsByKind: map[JobKind]JobState{}}
+	r.w = State{
+		Now: epoch, Timeouts: DefaultTimeouts(), Name: "r", Mode: v1alpha1.RestoreInPlace, RevisionBump: 10,
+		FirstMemberPVCExists: true, JobsByKind: map[JobKind]JobState{},
+	}
 	r.w.Cluster = &ClusterState{HasServedClients: true, Revision: 9}
 	if r.chance(2) {
 		r.w.Mode, r.w.FirstMemberPVCExists, r.disk = v1alpha1.RestoreNewCluster, false, nil
@@ -128,7 +131,8 @@ func (r *simulation) execute(d Decision) string {
 		if r.w.ProgressMarker == nil {
 			r.w.ProgressMarker = &ProgressMarker{PreRestoreRevision: 9}
 		}
-		r.w.ProgressMarker.Phase, r.w.ProgressMarker.PhaseStartedAt, r.w.ProgressMarker.RollbackCause = d.MarkerPhase, r.w.Now, d.RollbackCause
+		r.w.ProgressMarker.Phase, r.w.ProgressMarker.PhaseStartedAt, r.w.ProgressMarker.RollbackCause =
+			d.MarkerPhase, r.w.Now, d.RollbackCause
 		r.w.ProgressMarker.NoClientWrites = d.NoClientWrites
 	case MarkMemberServedClients:
 		r.w.ProgressMarker.MemberHasServedClients = true

@@ -77,7 +77,10 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	keyspace [awaits] [usable] [deleting] [new] | confirmed
 //	job verify|fill|undo|finish|load running|hindered [outdated] [small]|ending|failed=REASON|revision=10|kept
 func parse(text string) (State, error) {
-	w := State{Now: epoch, Timeouts: DefaultTimeouts(), Name: "r", DeleteOldDataCommand: "metastore backup finish ...", HasFinalizer: true, JobsByKind: map[JobKind]JobState{}}
+	w := State{
+		Now: epoch, Timeouts: DefaultTimeouts(), Name: "r", DeleteOldDataCommand: "metastore backup finish ...",
+		HasFinalizer: true, JobsByKind: map[JobKind]JobState{},
+	}
 	for _, line := range strings.Split(text, "\n") {
 		if strings.HasPrefix(line, "#") {
 			continue
@@ -110,9 +113,11 @@ func parseLine(w *State, words []string, values map[string]string) error {
 		w.CurrentStep, w.StepStartedAt = v1alpha1.RestoreStepName(words[1]), ago(values["since"])
 	case "cluster":
 		w.Cluster = &ClusterState{
-			BootstrapRestoreName: values["begins-with"], HasServedClients: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"), IsReplicating: has("replica"),
+			BootstrapRestoreName: values["begins-with"], HasServedClients: has("begun"), Paused: has("paused"),
+			Hibernated: has("hibernated"), IsReplicating: has("replica"),
 			Deleting: has("deleting"), Available: has("available"), ReadyMessage: "how it is", Revision: number(values["revision"]),
-			QuorumRecoveryApproved: has("confirmed"), NextRecoveryApprovalValue: "store/2", QuorumRecoveryInProgress: has("recovering"), QuorumRecovered: has("recovered"), PasswordRejected: has("locked"), FirstMemberHasServedClients: has("served"),
+			QuorumRecoveryApproved: has("confirmed"), NextRecoveryApprovalValue: "store/2", QuorumRecoveryInProgress: has("recovering"),
+			QuorumRecovered: has("recovered"), PasswordRejected: has("locked"), FirstMemberHasServedClients: has("served"),
 			RecreatedOnExistingPVCs: has("unreported"), DataLost: has("lost"), PVCsTerminating: has("ending"), SpecError: values["invalid"],
 			HighestKeyspaceRevision: number(values["keyspace-revision"]), KeyspaceRevisionError: values["keyspaces-unknown"],
 		}
@@ -120,7 +125,10 @@ func parseLine(w *State, words []string, values map[string]string) error {
 			w.Cluster.FirstMemberStartedAt = ago(values["started"])
 		}
 	case "keyspace":
-		w.Keyspace = &KeyspaceState{BootstrapsFromRestore: has("awaits"), RestoreRecorded: has("noted"), AcceptsConnections: has("usable"), Deleting: has("deleting"), RecreatedSinceJobStart: has("new"), ReadyMessage: "how it is"}
+		w.Keyspace = &KeyspaceState{
+			BootstrapsFromRestore: has("awaits"), RestoreRecorded: has("noted"), AcceptsConnections: has("usable"),
+			Deleting: has("deleting"), RecreatedSinceJobStart: has("new"), ReadyMessage: "how it is",
+		}
 	case "confirmed":
 		w.KeyspaceNameConfirmed = true
 	case "backup":
@@ -138,7 +146,10 @@ func parseLine(w *State, words []string, values map[string]string) error {
 		w.FirstMemberPVCExists, w.FirstMemberPVCTerminating = true, has("ending")
 	case "mark":
 		w.FirstMemberPVCExists = true
-		w.ProgressMarker = &ProgressMarker{RestoreName: "r", Phase: plan.RestorePhase(values["phase"]), PhaseStartedAt: ago(values["since"]), PreRestoreRevision: number(values["above"])}
+		w.ProgressMarker = &ProgressMarker{
+			RestoreName: "r", Phase: plan.RestorePhase(values["phase"]), PhaseStartedAt: ago(values["since"]),
+			PreRestoreRevision: number(values["above"]),
+		}
 		w.ProgressMarker.MemberHasServedClients, w.ProgressMarker.NoClientWrites = has("served"), has("unwritten")
 		if has("undo") {
 			w.ProgressMarker.RollbackCause = &Failure{values["undo"], "why"}

@@ -23,7 +23,8 @@ type Finding struct {
 // Diagnose returns the cluster's problems with their remedies, the most urgent first. It returns none if no
 // action is needed.
 func Diagnose(f *ObservedCluster) []Finding {
-	all := slices.Concat(f.diagnoseOperator(), f.diagnoseReconcileProgress(), f.diagnosePods(), f.diagnoseConditions(), f.diagnoseKeyspaces(), f.diagnoseBackups())
+	all := slices.Concat(f.diagnoseOperator(), f.diagnoseReconcileProgress(), f.diagnosePods(), f.diagnoseConditions(),
+		f.diagnoseKeyspaces(), f.diagnoseBackups())
 	var out []Finding
 	for _, finding := range all {
 		if finding.Namespace == "" {
@@ -42,7 +43,10 @@ func (f *ObservedCluster) pluginCommandArgs(command string, args ...string) []st
 }
 
 func (f *ObservedCluster) findingSuggestingSpecEdit(cause string) Finding {
-	return Finding{Cause: cause, Remedy: "Edit the cluster's spec to fix the cause.", KubectlArgs: []string{"edit", "metastorecluster", f.Cluster.Name}}
+	return Finding{
+		Cause: cause, Remedy: "Edit the cluster's spec to fix the cause.",
+		KubectlArgs: []string{"edit", "metastorecluster", f.Cluster.Name},
+	}
 }
 
 func (f *ObservedCluster) diagnoseOperator() []Finding {
@@ -60,9 +64,11 @@ func (f *ObservedCluster) diagnoseOperator() []Finding {
 		return []Finding{out}
 	case f.IsOperatorDown():
 		return []Finding{{Cause: "no operator is watching this namespace" + consequence, Remedy: "Install the operator."}}
-	case f.Cluster.Status.ObservedGeneration != f.Cluster.Generation && f.Condition(v1alpha1.ConditionReady).ObservedGeneration != f.Cluster.Generation:
+	case f.Cluster.Status.ObservedGeneration != f.Cluster.Generation &&
+		f.Condition(v1alpha1.ConditionReady).ObservedGeneration != f.Cluster.Generation:
 		return []Finding{{
-			Cause: "the operator has not observed the latest spec yet", Remedy: "Wait a few seconds. If this persists, check the operator's log.",
+			Cause:       "the operator has not observed the latest spec yet",
+			Remedy:      "Wait a few seconds. If this persists, check the operator's log.",
 			KubectlArgs: f.pluginCommandArgs("logs", "--operator"),
 		}}
 	}
@@ -75,16 +81,27 @@ func (f *ObservedCluster) diagnoseReconcileProgress() []Finding {
 	restore := f.RunningRestore()
 	switch {
 	case f.Cluster.Spec.Paused:
-		return []Finding{{Cause: "the cluster is paused, so the operator makes no changes or repairs", Remedy: "Resume reconciliation.", KubectlArgs: f.pluginCommandArgs("resume")}}
+		return []Finding{
+			{
+				Cause:  "the cluster is paused, so the operator makes no changes or repairs",
+				Remedy: "Resume reconciliation.", KubectlArgs: f.pluginCommandArgs("resume"),
+			},
+		}
 	case restore != nil && f.Cluster.Spec.Hibernated:
 		return []Finding{{
-			Cause: "the cluster is hibernated, and restore " + restore.Name + " will start when it is resumed", Remedy: "If you do not want that restore, delete it first.",
+			Cause:       "the cluster is hibernated, and restore " + restore.Name + " will start when it is resumed",
+			Remedy:      "If you do not want that restore, delete it first.",
 			KubectlArgs: []string{"describe", "metastorerestore", restore.Name},
 		}}
 	case restore != nil:
 		return []Finding{diagnoseRunningRestore(restore)}
 	case f.Cluster.Spec.Hibernated:
-		return []Finding{{Cause: "the cluster is hibernated, so no member is running", Remedy: "Resume the cluster.", KubectlArgs: f.pluginCommandArgs("resume")}}
+		return []Finding{
+			{
+				Cause: "the cluster is hibernated, so no member is running", Remedy: "Resume the cluster.",
+				KubectlArgs: f.pluginCommandArgs("resume"),
+			},
+		}
 	case stalled.Status == metav1.ConditionTrue:
 		return []Finding{f.diagnoseStalledCluster(stalled)}
 	case ready.Status == "" || ready.Status == metav1.ConditionTrue:
@@ -93,7 +110,8 @@ func (f *ObservedCluster) diagnoseReconcileProgress() []Finding {
 		return []Finding{f.diagnoseQuorumLoss(ready.Message)}
 	case ready.Reason == v1alpha1.ReasonVolumeFull:
 		return []Finding{f.diagnoseFullVolume(ready.Message, f.currentOperation().Member)}
-	case f.currentOperation().Type != v1alpha1.OperationReplace && f.currentOperation().Type != v1alpha1.OperationRecover && len(f.diagnosePods()) > 0:
+	case f.currentOperation().Type != v1alpha1.OperationReplace &&
+		f.currentOperation().Type != v1alpha1.OperationRecover && len(f.diagnosePods()) > 0:
 		// Do not tell the user to wait while pods are failing, because those pods are reported separately
 		// with a fix.
 		return nil
@@ -112,7 +130,8 @@ func (f *ObservedCluster) diagnoseReconcileProgress() []Finding {
 // updateRequiresManualPodDeletion reports whether the latest spec takes effect only after the user deletes the pods.
 func (f *ObservedCluster) updateRequiresManualPodDeletion() bool {
 	u := f.Cluster.Spec.Update
-	return u != nil && u.Strategy == v1alpha1.UpdateOnDelete && !f.isConditionTrue(v1alpha1.ConditionUpToDate) && !f.isConditionTrue(v1alpha1.ConditionReconciling)
+	return u != nil && u.Strategy == v1alpha1.UpdateOnDelete && !f.isConditionTrue(v1alpha1.ConditionUpToDate) &&
+		!f.isConditionTrue(v1alpha1.ConditionReconciling)
 }
 
 func (f *ObservedCluster) currentOperation() v1alpha1.OperationStatus {
@@ -125,11 +144,15 @@ func (f *ObservedCluster) currentOperation() v1alpha1.OperationStatus {
 func diagnoseRunningRestore(r *v1alpha1.MetaStoreRestore) Finding {
 	if c := FindCondition(r.Status.Conditions, v1alpha1.ConditionStalled); c.Status == metav1.ConditionTrue {
 		return Finding{
-			Cause: fmt.Sprintf("restore %s is stalled: %s", r.Name, c.Message), Remedy: "Fix the cause, or delete the restore to cancel it.",
+			Cause:       fmt.Sprintf("restore %s is stalled: %s", r.Name, c.Message),
+			Remedy:      "Fix the cause, or delete the restore to cancel it.",
 			KubectlArgs: []string{"describe", "metastorerestore", r.Name},
 		}
 	}
-	return Finding{Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name, FindCondition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Remedy: "Wait for the restore to finish."}
+	return Finding{
+		Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name,
+			FindCondition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Remedy: "Wait for the restore to finish.",
+	}
 }
 
 // diagnoseStalledCluster returns the remedy for a problem that the operator cannot fix by itself.
@@ -137,7 +160,8 @@ func (f *ObservedCluster) diagnoseStalledCluster(c metav1.Condition) Finding {
 	switch c.Reason {
 	case v1alpha1.ReasonQuorumLost:
 		return f.diagnoseQuorumLoss(c.Message)
-	case v1alpha1.ReasonDataDirEmpty, v1alpha1.ReasonDataDirMismatch, v1alpha1.ReasonDataCorrupt, v1alpha1.ReasonVolumeLost, v1alpha1.ReasonNodeLost:
+	case v1alpha1.ReasonDataDirEmpty, v1alpha1.ReasonDataDirMismatch, v1alpha1.ReasonDataCorrupt,
+		v1alpha1.ReasonVolumeLost, v1alpha1.ReasonNodeLost:
 		return f.diagnoseDataLoss(c)
 	case v1alpha1.ReasonNoSpace:
 		return f.diagnoseExceededQuota(c.Message)
@@ -157,7 +181,10 @@ func (f *ObservedCluster) diagnoseStalledCluster(c metav1.Condition) Finding {
 }
 
 func (f *ObservedCluster) findingSuggestingDescribe(cause string) Finding {
-	return Finding{Cause: cause, Remedy: "Fix the cause. The cluster's events may have more details.", KubectlArgs: []string{"describe", "metastorecluster", f.Cluster.Name}}
+	return Finding{
+		Cause: cause, Remedy: "Fix the cause. The cluster's events may have more details.",
+		KubectlArgs: []string{"describe", "metastorecluster", f.Cluster.Name},
+	}
 }
 
 // diagnoseConditions reports the problems in conditions such as ConfigValid and TLSReady, which can occur even

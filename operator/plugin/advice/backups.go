@@ -19,13 +19,18 @@ func (f *ObservedCluster) diagnoseBackups() (all []Finding) {
 	}
 	for _, s := range f.BackupSchedules {
 		if c := FindCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent); c.Status == metav1.ConditionFalse && !s.Spec.Suspend {
-			all = append(all, Finding{Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Remedy: "Check the archiver's log.", KubectlArgs: f.pluginCommandArgs("logs", "--backups")})
+			all = append(all, Finding{
+				Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Remedy: "Check the archiver's log.",
+				KubectlArgs: f.pluginCommandArgs("logs", "--backups"),
+			})
 		}
 	}
-	if f.Cluster.Status.LastBackup == nil && len(f.BackupSchedules) == 0 && len(f.CompleteBackups()) == 0 && f.isConditionTrue(v1alpha1.ConditionReady) {
+	if f.Cluster.Status.LastBackup == nil && len(f.BackupSchedules) == 0 && len(f.CompleteBackups()) == 0 &&
+		f.isConditionTrue(v1alpha1.ConditionReady) {
 		all = append(all, Finding{
 			Cause: "the cluster has no backup", Remedy: "Create a backup. This command also creates a PVC for it.",
-			KubectlArgs: f.pluginCommandArgs("backup", "--claim="+f.Cluster.Name+"-backups", "--claim-size="+f.Cluster.Spec.Storage.Size.String()),
+			KubectlArgs: f.pluginCommandArgs("backup", "--claim="+f.Cluster.Name+"-backups",
+				"--claim-size="+f.Cluster.Spec.Storage.Size.String()),
 		})
 	}
 	return all
@@ -47,6 +52,8 @@ func (f *ObservedCluster) diagnoseOverdueBackup(c metav1.Condition) Finding {
 	}
 	return Finding{
 		Cause: c.Message, Remedy: "Trigger the schedule now. If the backup fails, `kubectl get metastorebackups` shows why.",
-		KubectlArgs: []string{"annotate", "--overwrite", "metastorebackupschedule", s.Name, v1alpha1.AnnotationBackupNow + "=" + s.ResourceVersion},
+		KubectlArgs: []string{
+			"annotate", "--overwrite", "metastorebackupschedule", s.Name, v1alpha1.AnnotationBackupNow + "=" + s.ResourceVersion,
+		},
 	}
 }

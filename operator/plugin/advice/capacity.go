@@ -48,7 +48,10 @@ func (f *ObservedCluster) diagnoseExceededQuota(cause string) Finding {
 	if _, err := tuning.Derive(spec); err != nil {
 		args = append(args, "--memory="+requiredSize.String())
 	}
-	return Finding{Cause: cause, Remedy: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", KubectlArgs: f.pluginCommandArgs("grow", args...)}
+	return Finding{
+		Cause: cause, Remedy: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.",
+		KubectlArgs: f.pluginCommandArgs("grow", args...),
+	}
 }
 
 // diagnoseFullVolume recommends doubling the size of a full volume, unless the volume may already have been
@@ -74,7 +77,10 @@ func (f *ObservedCluster) diagnoseFullVolume(cause, member string) Finding {
 				"expanded since it exited."}
 		}
 	}
-	return Finding{Cause: cause, Remedy: "Increase the members' volume size.", KubectlArgs: f.pluginCommandArgs("grow", "--size="+doubleSize(capacity.Value()).String())}
+	return Finding{
+		Cause: cause, Remedy: "Increase the members' volume size.",
+		KubectlArgs: f.pluginCommandArgs("grow", "--size="+doubleSize(capacity.Value()).String()),
+	}
 }
 
 func wasModifiedAfter(object *metav1.ObjectMeta, t metav1.Time) bool {

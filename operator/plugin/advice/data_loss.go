@@ -28,10 +28,12 @@ func (f *ObservedCluster) diagnoseQuorumLoss(cause string) Finding {
 	case lossIsPermanent && f.Cluster.Status.LostQuorum == nil:
 		return f.findingSuggestingDescribe(cause)
 	case lossIsPermanent && f.MostUpToDateSurvivingMember() != "" && !f.HasUnreachableMembers():
-		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. Writes that reached only the lost members will be lost.", f.MostUpToDateSurvivingMember())
+		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. "+
+			"Writes that reached only the lost members will be lost.", f.MostUpToDateSurvivingMember())
 		return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("recover")}
 	case lossIsPermanent:
-		step := "An unreachable member may have the newest data. Bring it back first. Use `kubectl metastore recover` or `restore` only if you cannot."
+		step := "An unreachable member may have the newest data. Bring it back first. " +
+			"Use `kubectl metastore recover` or `restore` only if you cannot."
 		return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("members")}
 	}
 	step := "Bring the other members back, and no data is lost. Use `kubectl metastore recover` only if they are permanently gone."
@@ -44,7 +46,8 @@ func (f *ObservedCluster) diagnoseDataLoss(c metav1.Condition) Finding {
 	i := slices.IndexFunc(status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == name && m.ID != "" })
 	repair := f.Cluster.Spec.Repair
 	switch {
-	case i >= 0 && repair != nil && repair.Mode == v1alpha1.RepairManual && f.isConditionTrue(v1alpha1.ConditionAvailable) && f.currentOperation().Type == v1alpha1.OperationReplace:
+	case i >= 0 && repair != nil && repair.Mode == v1alpha1.RepairManual &&
+		f.isConditionTrue(v1alpha1.ConditionAvailable) && f.currentOperation().Type == v1alpha1.OperationReplace:
 		return Finding{
 			Cause: c.Message, Remedy: fmt.Sprintf("Remove %s. A new member will replace it and replicate the data from the others.", name),
 			KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "remove", status.Members[i].ID),
@@ -70,7 +73,8 @@ func (f *ObservedCluster) recommendRestore(cause string) Finding {
 	} else if len(backups) > 0 {
 		// All backups were taken before the cluster's last restore. Let the user choose one, because the
 		// newest may contain the unwanted changes that the last restore undid.
-		out.Remedy, out.KubectlArgs = "Choose a backup from before the last restore. This command lists them.", f.pluginCommandArgs("restore")
+		out.Remedy, out.KubectlArgs =
+			"Choose a backup from before the last restore. This command lists them.", f.pluginCommandArgs("restore")
 	}
 	for _, s := range f.BackupSchedules {
 		if c := s.Status.Changes; c != nil && c.Until != nil && c.Until.After(newest) {
@@ -85,5 +89,8 @@ func (f *ObservedCluster) diagnoseMemberWithoutPod(cause string) Finding {
 		return Finding{Cause: cause, Remedy: "Look up the member's ID.", KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "list")}
 	}
 	id := f.MemberIDsWithoutPod[0]
-	return Finding{Cause: cause, Remedy: fmt.Sprintf("Remove member %s if it is not needed.", id), KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "remove", id)}
+	return Finding{
+		Cause: cause, Remedy: fmt.Sprintf("Remove member %s if it is not needed.", id),
+		KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "remove", id),
+	}
 }

@@ -72,7 +72,8 @@ func (f *ObservedCluster) isConditionTrue(conditionType string) bool {
 // CompleteBackups returns the backups that can be restored, newest first.
 func (f *ObservedCluster) CompleteBackups() []v1alpha1.MetaStoreBackup {
 	all := slices.DeleteFunc(slices.Clone(f.Backups), func(b v1alpha1.MetaStoreBackup) bool {
-		return b.Status.Manifest == nil || b.DeletionTimestamp != nil || !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)
+		return b.Status.Manifest == nil || b.DeletionTimestamp != nil ||
+			!meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)
 	})
 	slices.SortFunc(all, func(a, b v1alpha1.MetaStoreBackup) int {
 		return cmp.Or(b.Status.Manifest.CreatedAt.Compare(a.Status.Manifest.CreatedAt.Time), cmp.Compare(a.Name, b.Name))
@@ -89,7 +90,8 @@ func (f *ObservedCluster) IsFromOtherCluster(b *v1alpha1.MetaStoreBackup) bool {
 // RunningRestore returns a restore that has neither completed nor failed, or nil if there is none.
 func (f *ObservedCluster) RunningRestore() *v1alpha1.MetaStoreRestore {
 	for i, r := range f.Restores {
-		if c := r.Status.Conditions; !meta.IsStatusConditionTrue(c, v1alpha1.ConditionComplete) && !meta.IsStatusConditionTrue(c, v1alpha1.ConditionFailed) {
+		if c := r.Status.Conditions; !meta.IsStatusConditionTrue(c, v1alpha1.ConditionComplete) &&
+			!meta.IsStatusConditionTrue(c, v1alpha1.ConditionFailed) {
 			return &f.Restores[i]
 		}
 	}

@@ -18,9 +18,13 @@ func (f *ObservedCluster) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav
 		return FindCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	}
 	if slices.Contains(f.LiveKeyspaces[i].Alarms, string(v1alpha1.AlarmCorrupt)) {
-		return metav1.Condition{Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceCorrupt, Message: "the members' data is inconsistent"}
+		return metav1.Condition{
+			Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceCorrupt, Message: "the members' data is inconsistent",
+		}
 	}
-	return metav1.Condition{Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceFull, Message: "its quota is exceeded, so puts are rejected"}
+	return metav1.Condition{
+		Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceFull, Message: "its quota is exceeded, so puts are rejected",
+	}
 }
 
 func (f *ObservedCluster) diagnoseKeyspaces() (all []Finding) {
@@ -37,17 +41,21 @@ func (f *ObservedCluster) diagnoseKeyspaces() (all []Finding) {
 			Cause: fmt.Sprintf("keyspace %s/%s: %s", k.Namespace, k.Name, ready.Message), Remedy: "Inspect the keyspace.",
 			KubectlArgs: []string{"describe", "metastorekeyspace", k.Name}, Namespace: k.Namespace,
 		}
-		if quota := doubleSize(k.Status.QuotaBytes); ready.Reason == v1alpha1.ReasonKeyspaceFull && k.Status.QuotaBytes > 0 && f.allowsKeyspaceQuota(quota.Value()) {
+		if quota := doubleSize(k.Status.QuotaBytes); ready.Reason == v1alpha1.ReasonKeyspaceFull &&
+			k.Status.QuotaBytes > 0 && f.allowsKeyspaceQuota(quota.Value()) {
 			finding.Remedy = "Increase its quota, or have its clients delete keys."
 			finding.KubectlArgs = []string{"metastore", "grow", "--keyspace=" + k.Name, "--quota=" + quota.String()}
 		}
 		all = append(all, finding)
 	}
 	for _, s := range f.LiveKeyspaces {
-		if len(s.Alarms) > 0 && !slices.ContainsFunc(f.Keyspaces, func(k v1alpha1.MetaStoreKeyspace) bool { return k.Status.Keyspace == s.Name }) {
+		if len(s.Alarms) > 0 && !slices.ContainsFunc(f.Keyspaces, func(k v1alpha1.MetaStoreKeyspace) bool {
+			return k.Status.Keyspace == s.Name
+		}) {
 			all = append(all, Finding{
-				Cause:  fmt.Sprintf("keyspace %s has an active alarm: %s", s.Name, strings.Join(s.Alarms, " and ")),
-				Remedy: "No MetaStoreKeyspace was found for this keyspace. Manage it with `metastore keyspace` in a member's container.", KubectlArgs: f.pluginCommandArgs("keyspaces"),
+				Cause: fmt.Sprintf("keyspace %s has an active alarm: %s", s.Name, strings.Join(s.Alarms, " and ")),
+				Remedy: "No MetaStoreKeyspace was found for this keyspace. " +
+					"Manage it with `metastore keyspace` in a member's container.", KubectlArgs: f.pluginCommandArgs("keyspaces"),
 			})
 		}
 	}

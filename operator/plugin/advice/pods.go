@@ -62,16 +62,20 @@ func (f *ObservedCluster) diagnosePods() (all []Finding) {
 		if problem == "" {
 			continue
 		}
-		finding := Finding{Cause: pod.Name + " " + problem, Remedy: "Check the pod's events.", KubectlArgs: []string{"describe", "pod", pod.Name}}
+		finding := Finding{
+			Cause: pod.Name + " " + problem, Remedy: "Check the pod's events.", KubectlArgs: []string{"describe", "pod", pod.Name},
+		}
 		switch terminated := lastTermination(ServerContainerStatus(&pod)); {
 		case terminated != nil && terminated.ExitCode == plan.ExitCodeVolumeFull:
 			finding = f.diagnoseFullVolume(finding.Cause, pod.Name)
 			finding.needsMoreMemoryOrDisk = true
 		case terminated != nil && terminated.Reason == reasonOOMKilled && memoryLimitBytes(&pod) > 0:
-			finding.Remedy, finding.KubectlArgs = "Increase the members' memory limit.", f.pluginCommandArgs("grow", "--memory="+doubleSize(memoryLimitBytes(&pod)).String())
+			finding.Remedy, finding.KubectlArgs = "Increase the members' memory limit.", f.pluginCommandArgs("grow",
+				"--memory="+doubleSize(memoryLimitBytes(&pod)).String())
 			finding.needsMoreMemoryOrDisk = true
 		case terminated != nil:
-			finding.Remedy, finding.KubectlArgs = "Check its log. The last line shows the reason.", f.pluginCommandArgs("logs", "--member="+pod.Name)
+			finding.Remedy, finding.KubectlArgs =
+				"Check its log. The last line shows the reason.", f.pluginCommandArgs("logs", "--member="+pod.Name)
 		}
 		all = append(all, finding)
 	}

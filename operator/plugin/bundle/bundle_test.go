@@ -94,7 +94,10 @@ func TestRedactEvent(t *testing.T) {
 	for _, c := range []struct{ message, fieldPath, want string }{
 		{"Readiness probe failed: 503", "spec.containers{metastore}", "Readiness probe failed: 503"},
 		{"Readiness probe failed: secret", "spec.containers{agent}", redactedPlaceholder},
-		{"mount failed\nMounting arguments: -t cifs -o password=secret\nOutput: secret", "", "mount failed\nMounting arguments: " + redactedPlaceholder},
+		{
+			"mount failed\nMounting arguments: -t cifs -o password=secret\nOutput: secret", "",
+			"mount failed\nMounting arguments: " + redactedPlaceholder,
+		},
 	} {
 		if got := redactEventMessage(c.message, c.fieldPath); got != c.want {
 			t.Errorf("%q: got %q, want %q", c.message, got, c.want)
@@ -104,12 +107,15 @@ func TestRedactEvent(t *testing.T) {
 
 func TestUnrelatedEventsAreExcluded(t *testing.T) {
 	c := &Collector{
-		ObservedCluster: &advice.ObservedCluster{Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "store"}}},
-		addedObjects:    map[string]bool{"MetaStoreCluster/a/store": true, "MetaStoreRestore/a/back": true},
+		ObservedCluster: &advice.ObservedCluster{
+			Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "store"}},
+		},
+		addedObjects: map[string]bool{"MetaStoreCluster/a/store": true, "MetaStoreRestore/a/back": true},
 	}
 	for object, want := range map[string]bool{
-		"MetaStoreCluster a store": true, "Pod a store-4": true, "PersistentVolumeClaim a data-store-4": true, "Pod a back-verify-x2x4z": true,
-		"Pod b store-4": false, "Pod a store-frontend-x2x4z": false, "Secret a back-password": false,
+		"MetaStoreCluster a store": true, "Pod a store-4": true, "PersistentVolumeClaim a data-store-4": true,
+		"Pod a back-verify-x2x4z": true,
+		"Pod b store-4":           false, "Pod a store-frontend-x2x4z": false, "Secret a back-password": false,
 	} {
 		if o := strings.Fields(object); c.isRelatedToBundledObject(o[0], o[1], o[2]) != want {
 			t.Errorf("%s: want related to be %v", object, want)

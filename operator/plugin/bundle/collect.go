@@ -27,11 +27,14 @@ func unstructuredResource(group, resource string) kubeapi.UnstructuredResource {
 var (
 	// operatorManagedResources are the resource types that the operator creates, except Secrets.
 	operatorManagedResources = []kubeapi.UnstructuredResource{
-		unstructuredResource("apps", "statefulsets"), unstructuredResource("apps", "deployments"), unstructuredResource("batch", "jobs"), podResource, pvcResource,
-		unstructuredResource("", "services"), unstructuredResource("", "configmaps"), unstructuredResource("discovery.k8s.io", "endpointslices"),
+		unstructuredResource("apps", "statefulsets"), unstructuredResource("apps", "deployments"),
+		unstructuredResource("batch", "jobs"), podResource, pvcResource,
+		unstructuredResource("", "services"), unstructuredResource("", "configmaps"),
+		unstructuredResource("discovery.k8s.io", "endpointslices"),
 		unstructuredResource("policy", "poddisruptionbudgets"), unstructuredResource("networking.k8s.io", "networkpolicies"),
 	}
-	podResource, pvcResource, eventResource = unstructuredResource("", "pods"), unstructuredResource("", "persistentvolumeclaims"), unstructuredResource("", "events")
+	podResource, pvcResource, eventResource = unstructuredResource("", "pods"), unstructuredResource("",
+		"persistentvolumeclaims"), unstructuredResource("", "events")
 )
 
 // Collector adds a cluster's Kubernetes objects, events, logs and metrics to a bundle. It records errors in
@@ -123,12 +126,16 @@ func (c *Collector) addCustomResources(ctx context.Context) {
 	for _, namespace := range append(c.unreadyKeyspaceNamespaces(), cluster.Namespace) {
 		refersTo := func(clusterField, keyspaceField string) func(*unstructured.Unstructured) bool {
 			return func(o *unstructured.Unstructured) bool {
-				return namespace == cluster.Namespace && nestedString(o, clusterField) == cluster.Name || slices.Contains(c.keyspaceNamesIn(namespace), nestedString(o, keyspaceField))
+				return namespace == cluster.Namespace && nestedString(o, clusterField) == cluster.Name ||
+					slices.Contains(c.keyspaceNamesIn(namespace), nestedString(o, keyspaceField))
 			}
 		}
-		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Backups), namespace, "", refersTo("spec.clusterRef.name", "spec.keyspaceRef.name"))
-		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Schedules), namespace, "", refersTo("spec.template.spec.clusterRef.name", "spec.template.spec.keyspaceRef.name"))
-		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Restores), namespace, "", refersTo("spec.clusterName", "spec.keyspaceName"))
+		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Backups), namespace, "",
+			refersTo("spec.clusterRef.name", "spec.keyspaceRef.name"))
+		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Schedules), namespace, "",
+			refersTo("spec.template.spec.clusterRef.name", "spec.template.spec.keyspaceRef.name"))
+		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Restores), namespace, "",
+			refersTo("spec.clusterName", "spec.keyspaceName"))
 	}
 }
 
@@ -136,7 +143,8 @@ func (c *Collector) addCustomResources(ctx context.Context) {
 // Ready. Healthy namespaces are skipped because there may be thousands.
 func (c *Collector) unreadyKeyspaceNamespaces() (all []string) {
 	for _, k := range c.ObservedCluster.Keyspaces {
-		if c.ObservedCluster.KeyspaceReadiness(&k).Status != metav1.ConditionTrue && k.Namespace != c.ObservedCluster.Cluster.Namespace && !slices.Contains(all, k.Namespace) {
+		if c.ObservedCluster.KeyspaceReadiness(&k).Status != metav1.ConditionTrue &&
+			k.Namespace != c.ObservedCluster.Cluster.Namespace && !slices.Contains(all, k.Namespace) {
 			all = append(all, k.Namespace)
 		}
 	}
@@ -191,7 +199,9 @@ func (c *Collector) addObjectByName(ctx context.Context, k kubeapi.UnstructuredR
 
 // addMatchingObjects adds the objects in a namespace that match both the selector and filter. A nil filter
 // matches every object.
-func (c *Collector) addMatchingObjects(ctx context.Context, k kubeapi.UnstructuredResource, namespace, selector string, filter func(*unstructured.Unstructured) bool) {
+func (c *Collector) addMatchingObjects(
+	ctx context.Context, k kubeapi.UnstructuredResource, namespace, selector string, filter func(*unstructured.Unstructured) bool,
+) {
 	all, err := k.List(ctx, c.KubeClient, namespace, selector)
 	if err != nil {
 		c.Bundle.AddFile(path.Join("objects", k.Resource, namespace), nil, err)
@@ -237,7 +247,8 @@ func (c *Collector) addEvents(ctx context.Context, namespace string) {
 			continue
 		}
 		at := cmp.Or(nestedString(&e, "series.lastObservedTime"), nestedString(&e, "lastTimestamp"), nestedString(&e, "eventTime"))
-		lines = append(lines, fmt.Sprintf("%s %s %s %s/%s: %s\n", at, nestedString(&e, "type"), nestedString(&e, "reason"), nestedString(&e, "involvedObject.kind"), name,
+		lines = append(lines, fmt.Sprintf("%s %s %s %s/%s: %s\n", at, nestedString(&e, "type"),
+			nestedString(&e, "reason"), nestedString(&e, "involvedObject.kind"), name,
 			redactEventMessage(nestedString(&e, "message"), nestedString(&e, "involvedObject.fieldPath"))))
 	}
 	slices.Sort(lines)

@@ -44,7 +44,9 @@ func (c *Collector) addLogs(ctx context.Context, pod *corev1.Pod) {
 		c.Bundle.AddFile(file, content, err)
 	}
 	add(pod.Name+".log", false)
-	if slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.Name == container && s.RestartCount > 0 }) {
+	if slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool {
+		return s.Name == container && s.RestartCount > 0
+	}) {
 		add(pod.Name+".previous.log", true)
 	}
 }

@@ -15,8 +15,9 @@ import (
 var (
 	// safeAnnotationPattern matches the annotations whose values are kept in a support bundle: MetaStore's
 	// own, and those that Kubernetes and Helm use for bookkeeping.
-	safeAnnotationPattern = regexp.MustCompile(`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
-	safeEnvVars           = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
+	safeAnnotationPattern = regexp.MustCompile(
+		`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
+	safeEnvVars = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
 	// metastoreContainerNames are the names of the main containers of members, Jobs, archivers and the operator.
 	metastoreContainerNames = []string{resources.MemberContainerName, resources.OperatorContainerName}
 	// safeSidecarFields are the fields of sidecar containers and their statuses that are kept in a support
@@ -33,7 +34,8 @@ var mountArgumentsPattern = regexp.MustCompile(`(?s)(Mounting arguments:|\s-o\s)
 // redactEventMessage returns an event's message without sensitive parts. fieldPath is the event's
 // involvedObject.fieldPath.
 func redactEventMessage(message, fieldPath string) string {
-	if _, container, ok := strings.Cut(fieldPath, "{"); ok && !slices.Contains(metastoreContainerNames, strings.TrimSuffix(container, "}")) {
+	if _, container, ok := strings.Cut(fieldPath, "{"); ok &&
+		!slices.Contains(metastoreContainerNames, strings.TrimSuffix(container, "}")) {
 		// Redact the whole message of an event about a sidecar container, because it may contain the output
 		// of a probe.
 		return redactedPlaceholder

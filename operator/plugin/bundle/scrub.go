@@ -28,7 +28,8 @@ func scrubStoreKeys(text string) string {
 	if !strings.Contains(text, `"`) {
 		return text
 	}
-	return escapedQuotedKeyPattern.ReplaceAllString(quotedKeyPattern.ReplaceAllString(text, "${1}"+redactedPlaceholder), "${1}"+redactedPlaceholder)
+	return escapedQuotedKeyPattern.ReplaceAllString(quotedKeyPattern.ReplaceAllString(text, "${1}"+redactedPlaceholder),
+		"${1}"+redactedPlaceholder)
 }
 
 // scrubStoreKeysByLine replaces the quoted etcd keys in each line of text with a placeholder. If a line ends

@@ -92,9 +92,10 @@ func (k Resource[T]) doRequest(ctx context.Context, c *Client, namespace, verb, 
 
 // Get reads an object.
 func (k Resource[T]) Get(ctx context.Context, c *Client, namespace, name string) (*T, error) {
-	return k.doRequest(ctx, c, namespace, "read", name, func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
-		return r.Get(ctx, name, metav1.GetOptions{})
-	})
+	return k.doRequest(ctx, c, namespace, "read", name,
+		func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
+			return r.Get(ctx, name, metav1.GetOptions{})
+		})
 }
 
 // Create creates an object. The object's TypeMeta must be set.
@@ -105,9 +106,10 @@ func (k Resource[T]) Create(ctx context.Context, c *Client, object *T) (*T, erro
 	}
 	delete(content, "status")
 	u := &unstructured.Unstructured{Object: content}
-	return k.doRequest(ctx, c, u.GetNamespace(), "create", u.GetName()+u.GetGenerateName(), func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
-		return r.Create(ctx, u, metav1.CreateOptions{FieldManager: fieldManager, FieldValidation: metav1.FieldValidationStrict})
-	})
+	return k.doRequest(ctx, c, u.GetNamespace(), "create", u.GetName()+u.GetGenerateName(),
+		func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
+			return r.Create(ctx, u, metav1.CreateOptions{FieldManager: fieldManager, FieldValidation: metav1.FieldValidationStrict})
+		})
 }
 
 // PatchSpec applies fields to the object's spec as a JSON merge patch.
@@ -116,18 +118,22 @@ func (k Resource[T]) PatchSpec(ctx context.Context, c *Client, namespace, name s
 	if err != nil {
 		return nil, err
 	}
-	return k.doRequest(ctx, c, namespace, "change", name, func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
-		return r.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager})
-	})
+	return k.doRequest(ctx, c, namespace, "change", name,
+		func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
+			return r.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager})
+		})
 }
 
 // List returns the objects that match a label selector. An empty namespace means all namespaces.
 func (k Resource[T]) List(ctx context.Context, c *Client, namespace, selector string) ([]T, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	list, err := c.dynamicClient.Resource(schema.GroupVersionResource(k)).Namespace(namespace).List(ctx, metav1.ListOptions{LabelSelector: selector})
+	list, err := c.dynamicClient.Resource(schema.GroupVersionResource(k)).Namespace(namespace).
+		List(ctx, metav1.ListOptions{LabelSelector: selector})
 	if apierrors.IsNotFound(err) && k.Group == v1alpha1.GroupVersion.Group {
-		return nil, fmt.Errorf("list %s: %w; install or upgrade the MetaStore operator, or select another Kubernetes cluster with --context", k.Resource, err)
+		return nil,
+			fmt.Errorf("list %s: %w; install or upgrade the MetaStore operator, or select another Kubernetes cluster with --context",
+				k.Resource, err)
 	}
 	if err != nil {
 		return nil, wrapErrorWithAdvice("list "+k.Resource, err)

@@ -64,7 +64,8 @@ func Decode(r io.Reader, compression, encryption string, identities []age.Identi
 	}
 	// With these options, the decoder runs synchronously and uses a larger window buffer. That takes less
 	// than half the time of its concurrent mode.
-	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxZstdWindowBytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false))
+	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxZstdWindowBytes), zstd.WithDecoderConcurrency(1),
+		zstd.WithDecoderLowmem(false))
 	if err != nil {
 		return nil, fmt.Errorf("decompress: %w", err)
 	}

@@ -280,7 +280,8 @@ var reasonByErrorCode = map[string]failure.Reason{
 	"NoSuchKey":    failure.NotFound, "NotFound": failure.NotFound,
 	"AccessDenied": failure.AccessDenied, "AllAccessDisabled": failure.AccessDenied, "InvalidAccessKeyId": failure.AccessDenied,
 	"SignatureDoesNotMatch": failure.AccessDenied, "ExpiredToken": failure.AccessDenied, "InvalidToken": failure.AccessDenied,
-	"XAdminUserNotFound": failure.AccessDenied, "InvalidTokenId": failure.AccessDenied, "AuthorizationHeaderMalformed": failure.AccessDenied, "AccountProblem": failure.AccessDenied,
+	"XAdminUserNotFound": failure.AccessDenied, "InvalidTokenId": failure.AccessDenied,
+	"AuthorizationHeaderMalformed": failure.AccessDenied, "AccountProblem": failure.AccessDenied,
 	"QuotaExceeded": failure.DestinationFull, "InsufficientCapacity": failure.DestinationFull, "XMinioStorageFull": failure.DestinationFull,
 	"XMinioAdminBucketQuotaExceeded": failure.DestinationFull, "EntityTooLarge": failure.DestinationFull,
 	"MethodNotAllowed": failure.DestinationReadOnly, "XMinioReadOnly": failure.DestinationReadOnly,
@@ -304,7 +305,8 @@ func (b *bucketStore) wrapError(operation string, err error) error {
 		reason = failure.AccessDenied
 	case response.StatusCode == http.StatusInsufficientStorage:
 		reason = failure.DestinationFull
-	case response.StatusCode == http.StatusConflict, response.StatusCode == http.StatusTooManyRequests, response.StatusCode == http.StatusRequestTimeout:
+	case response.StatusCode == http.StatusConflict, response.StatusCode == http.StatusTooManyRequests,
+		response.StatusCode == http.StatusRequestTimeout:
 		reason = failure.Unreachable // these errors are transient, and the failed request may still take effect later
 	case errors.Is(err, context.Canceled):
 		reason = failure.Failed

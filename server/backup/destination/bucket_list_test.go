@@ -130,7 +130,8 @@ func TestCanceledListingsFail(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for name, err := range map[string]error{
-		"check": b.CheckAccess(ctx, false), "list": b.List(ctx, "b", "", nil), "backups": b.ListBackups(ctx, "", nil), "abort": b.AbortUploads(ctx, "b", nil),
+		"check": b.CheckAccess(ctx, false), "list": b.List(ctx, "b", "", nil), "backups": b.ListBackups(ctx, "", nil),
+		"abort": b.AbortUploads(ctx, "b", nil),
 	} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s returns %v", name, err)

@@ -86,7 +86,10 @@ func TestManifestIsNotReplaced(t *testing.T) {
 // conditional write, not as an unconditional one.
 func TestManifestKeepsItsCondition(t *testing.T) {
 	t.Parallel()
-	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, maxAccessCheckAttempts}, {429, maxAccessCheckAttempts}, {500, maxAccessCheckAttempts}, {503, maxAccessCheckAttempts}} {
+	for _, tc := range []struct{ status, failures int }{
+		{409, 1}, {409, maxAccessCheckAttempts}, {429, maxAccessCheckAttempts}, {500, maxAccessCheckAttempts},
+		{503, maxAccessCheckAttempts},
+	} {
 		status, failures := tc.status, tc.failures
 		requests := 0
 		b := newTestBucket(t, func(w http.ResponseWriter, r *http.Request) {
@@ -135,7 +138,8 @@ func TestMissingObjectIsForbidden(t *testing.T) {
 func TestDirectoryPlaceholderIsIgnored(t *testing.T) {
 	t.Parallel()
 	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, "<ListBucketResult><Contents><Key>b/</Key></Contents><Contents><Key>b/taking-1</Key></Contents></ListBucketResult>")
+		_, _ = io.WriteString(w,
+			"<ListBucketResult><Contents><Key>b/</Key></Contents><Contents><Key>b/taking-1</Key></Contents></ListBucketResult>")
 	})
 	if files, err := b.ListBackupFiles(t.Context(), "b"); err != nil || !slices.Equal(files, []string{"taking-1"}) {
 		t.Errorf("the files are %q: %v", files, err)

@@ -105,7 +105,8 @@ func createTempFile(target string) (part *os.File, err error) {
 // syncParentDirs syncs dir and its parents, up to the root of the destination.
 func (f *directoryStore) syncParentDirs(dir string) error {
 	for {
-		if err := syncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // the directory may be gone if the object was deleted concurrently
+		// The directory may be gone if the object was deleted concurrently.
+		if err := syncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return wrapDirectoryError("sync "+dir, err)
 		}
 		if dir == f.rootDir || len(dir) <= len(f.rootDir) {

@@ -43,7 +43,8 @@ func (d *resumableDownload) Read(p []byte) (int, error) {
 	switch {
 	case err == nil, errors.Is(err, io.EOF), d.ctx.Err() != nil:
 		return n, err
-	case d.readOffset == d.responseStartOffset, d.readOffset >= d.objectInfo.Size: // give up if this HTTP response delivered no bytes, or if the whole object has already been read
+	case d.readOffset == d.responseStartOffset, d.readOffset >= d.objectInfo.Size:
+		// Give up if this HTTP response delivered no bytes, or if the whole object has already been read.
 		return n, err
 	}
 	if resumeErr := d.resume(); resumeErr != nil {

@@ -22,12 +22,19 @@ func startFakeAWS(t *testing.T) string {
 	mux.HandleFunc("POST /sts/", func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("WebIdentityToken") != "token" || r.FormValue("RoleArn") != "arn:backups" {
 			w.WriteHeader(http.StatusForbidden)
-			fmt.Fprint(w, `<ErrorResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><Error><Code>AccessDenied</Code><Message>no such role</Message></Error></ErrorResponse>`)
+			fmt.Fprint(
+				w,
+				`<ErrorResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><Error><Code>AccessDenied</Code><Message>no such role</Message></Error></ErrorResponse>`,
+			)
 			return
 		}
-		fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
+		fmt.Fprintf(
+			w,
+			`<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
 			<AccessKeyId>role</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>session</SessionToken><Expiration>%s</Expiration>
-			</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, expires)
+			</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`,
+			expires,
+		)
 	})
 	mux.HandleFunc("GET /v1/credentials", func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "token" {
@@ -58,10 +65,14 @@ func TestIAMRoleCredentials(t *testing.T) {
 		return name
 	}
 	web := func(token string) map[string]string {
-		return map[string]string{"AWS_WEB_IDENTITY_TOKEN_FILE": file(token), "AWS_ROLE_ARN": "arn:backups", "AWS_ENDPOINT_URL_STS": url + "/sts/"}
+		return map[string]string{
+			"AWS_WEB_IDENTITY_TOKEN_FILE": file(token), "AWS_ROLE_ARN": "arn:backups", "AWS_ENDPOINT_URL_STS": url + "/sts/",
+		}
 	}
 	pod := func(token string) map[string]string {
-		return map[string]string{"AWS_CONTAINER_CREDENTIALS_FULL_URI": url + "/v1/credentials", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": file(token)}
+		return map[string]string{
+			"AWS_CONTAINER_CREDENTIALS_FULL_URI": url + "/v1/credentials", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": file(token),
+		}
 	}
 	for _, tc := range []struct {
 		name        string
@@ -87,7 +98,8 @@ func TestIAMRoleCredentials(t *testing.T) {
 				t.Fatal(err)
 			}
 			err = b.CheckAccess(t.Context(), false)
-			if (err == nil) != (tc.want == "") || err != nil && (failure.ReasonOf(err) != tc.want || !strings.Contains(err.Error(), tc.says)) {
+			if (err == nil) != (tc.want == "") ||
+				err != nil && (failure.ReasonOf(err) != tc.want || !strings.Contains(err.Error(), tc.says)) {
 				t.Errorf("got %v (%s), want %q", err, failure.ReasonOf(err), tc.want)
 			}
 		})

@@ -127,11 +127,13 @@ func (o S3Options) bucketLookupType(endpoint *url.URL) (minio.BucketLookupType, 
 		return minio.BucketLookupPath, nil
 	case "virtual":
 		if net.ParseIP(endpoint.Hostname()) != nil {
-			return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=virtual requires an endpoint with a DNS name, not %s", endpoint.Hostname())
+			return 0, failure.Errorf(failure.InvalidArgument,
+				"--s3-addressing-style=virtual requires an endpoint with a DNS name, not %s", endpoint.Hostname())
 		}
 		return minio.BucketLookupDNS, nil
 	}
-	return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=%s is not valid: expected auto, path or virtual", o.AddressingStyle)
+	return 0, failure.Errorf(failure.InvalidArgument,
+		"--s3-addressing-style=%s is not valid: expected auto, path or virtual", o.AddressingStyle)
 }
 
 func (o S3Options) serverSideEncryption() (encrypt.ServerSide, error) {

@@ -53,7 +53,10 @@ func TestS3EndpointAndRegion(t *testing.T) {
 	}{
 		{"default", "", S3Options{}, regional, 2},
 		{"regional endpoint", "AWS_REGION=us-west-2", S3Options{Endpoint: "https://s3.eu-west-1.amazonaws.com"}, regional, 1},
-		{"dual-stack endpoint", "", S3Options{Endpoint: "https://s3.dualstack.eu-west-1.amazonaws.com"}, "backups.s3.dualstack.eu-west-1.amazonaws.com/", 1},
+		{
+			"dual-stack endpoint", "", S3Options{Endpoint: "https://s3.dualstack.eu-west-1.amazonaws.com"},
+			"backups.s3.dualstack.eu-west-1.amazonaws.com/", 1,
+		},
 		{"region flag", "AWS_REGION=us-west-2", S3Options{Region: region}, regional, 1},
 		{"AWS_REGION", "AWS_REGION=eu-west-1 AWS_DEFAULT_REGION=us-west-2", S3Options{}, regional, 1},
 		{"AWS_DEFAULT_REGION", "AWS_DEFAULT_REGION=eu-west-1", S3Options{Endpoint: other}, path, 1},
@@ -107,7 +110,9 @@ func TestS3ServerSideEncryption(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for name, r := range map[string]io.Reader{"claim": bytes.NewReader([]byte("x")), ManifestFile: bytes.NewReader([]byte("x")), "stream": strings.NewReader("x")} {
+		for name, r := range map[string]io.Reader{
+			"claim": bytes.NewReader([]byte("x")), ManifestFile: bytes.NewReader([]byte("x")), "stream": strings.NewReader("x"),
+		} {
 			if err := b.Put(t.Context(), name, r, 1); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}

@@ -145,7 +145,8 @@ type Archiver struct {
 // NewArchiver returns an archiver for a valid configuration.
 func NewArchiver(c ArchiverConfig) *Archiver {
 	return &Archiver{
-		config: c, archive: c.Archive, now: time.Now, pollInterval: maxPollInterval, segmentsPerPack: segmentsPerPack, changeFeedClientID: rand.Uint64(), changedKeyspaces: map[uint32]bool{},
+		config: c, archive: c.Archive, now: time.Now, pollInterval: maxPollInterval, segmentsPerPack: segmentsPerPack,
+		changeFeedClientID: rand.Uint64(), changedKeyspaces: map[uint32]bool{},
 		pruneRequestCh: make(chan struct{}, 1), segmentsToDeleteCh: make(chan []segmentInfo, maxPendingDeletions),
 	}
 }
@@ -202,7 +203,8 @@ func (a *Archiver) needsNewGeneration() bool {
 		return false
 	}
 	return a.currentGeneration().hasMissingPack || a.lastRecordAt.Sub(a.now()) > maxClockSkew || a.BaseSnapshotStartedAt.IsZero() ||
-		a.BaseSnapshotBytes > 0 && (a.now().Sub(a.BaseSnapshotStartedAt) >= a.config.BaseSnapshotInterval || a.BytesSinceBaseSnapshotStart > max(maxChangesToBaseSizeRatio*a.BaseSnapshotBytes, earlyBaseSnapshotMinBytes))
+		a.BaseSnapshotBytes > 0 && (a.now().Sub(a.BaseSnapshotStartedAt) >= a.config.BaseSnapshotInterval ||
+			a.BytesSinceBaseSnapshotStart > max(maxChangesToBaseSizeRatio*a.BaseSnapshotBytes, earlyBaseSnapshotMinBytes))
 }
 
 // beginGeneration starts a new generation, which is a base snapshot plus the changes after it. It uploads all
@@ -229,7 +231,8 @@ func (a *Archiver) beginGeneration(ctx context.Context) {
 // after the last archived response.
 func (a *Archiver) mayHaveBeenRestored(at time.Time, r *metastorepb.ChangesResponse) bool {
 	return r.ClusterId != a.feedCursor.ClusterID ||
-		a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 && r.DataSince != a.ClusterFirstStartUnixMillis && r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
+		a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 && r.DataSince != a.ClusterFirstStartUnixMillis &&
+			r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
 }
 
 // restartAfterClusterRestore discards all change feed positions and starts a new base snapshot. That snapshot
@@ -244,7 +247,8 @@ func (a *Archiver) restartAfterClusterRestore(ctx context.Context, at time.Time,
 	if clusterID == a.feedCursor.ClusterID {
 		a.recordGap("the cluster was restored or a new cluster was forced, with the same cluster ID")
 	}
-	a.config.Logger.Info("detected a new or restored cluster; archiving it from a new base snapshot", "cluster-id", fmt.Sprintf("%x", clusterID))
+	a.config.Logger.Info("detected a new or restored cluster; archiving it from a new base snapshot", "cluster-id",
+		fmt.Sprintf("%x", clusterID))
 	a.feedCursor, a.openSegment.parentID = changefeed.Cursor{ClusterID: clusterID}, 0
 }
 
@@ -282,7 +286,8 @@ func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metas
 	case a.feedCursor.IsReadingBaseSnapshot():
 		return min(pollDelayToLatencyRatio*elapsed, a.pollInterval), nil
 	default:
-		return min(max(a.writeRate.nextPollDelay(at, a.BytesSinceBaseSnapshotStart), pollDelayToLatencyRatio*elapsed), max(a.pollInterval-elapsed, 0)), nil
+		return min(max(a.writeRate.nextPollDelay(at, a.BytesSinceBaseSnapshotStart), pollDelayToLatencyRatio*elapsed),
+			max(a.pollInterval-elapsed, 0)), nil
 	}
 }
 
@@ -358,7 +363,8 @@ func (a *Archiver) addArchivedDuration(next time.Time) {
 		return
 	}
 	if next.Sub(a.lastRecordAt) > maxClockSkew {
-		a.config.Logger.Warn("archiving was interrupted or the clock jumped ahead; this time does not count toward --keep", "from", a.lastRecordAt, "until", next)
+		a.config.Logger.Warn("archiving was interrupted or the clock jumped ahead; this time does not count toward --keep",
+			"from", a.lastRecordAt, "until", next)
 	}
 	a.ArchivedDurationMillis += min(next.Sub(a.lastRecordAt), MaxRecoveryPointLag).Milliseconds()
 }

@@ -45,7 +45,9 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 	}
 	_, err = a.resumeFromSegmentHeaders(ctx, []segmentInfo{legacy.newestSegment})
 	a.BaseSnapshotStartedAt = time.Time{} // force a new base snapshot, because segments in the new format 2 must start with one
-	if legacy.hasFutureSegments {         // The last segment may already have a successor with a future timestamp. Start a new chain, because a restore follows only one successor.
+	// The last segment may already have a successor with a future timestamp. Start a new chain, because a restore
+	// follows only one successor.
+	if legacy.hasFutureSegments {
 		a.openSegment.parentID = 0
 	}
 	return err
@@ -54,7 +56,8 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 // resumeGeneration makes the archiver continue an existing generation (a base snapshot and the changes after
 // it), given its directory and its objects.
 func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []segmentInfo) error {
-	a.ArchivedDurationMillis = d.archivedDurationAtStartMillis() // set this first, so that the next directory name sorts after d even if d turns out to be unreadable
+	// Set this first, so that the next directory name sorts after d even if d turns out to be unreadable.
+	a.ArchivedDurationMillis = d.archivedDurationAtStartMillis()
 	generations := buildGenerations(all)
 	if len(generations) == 0 {
 		a.recordGap("the base snapshot is missing")
@@ -67,8 +70,10 @@ func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []
 	}
 	a.updateGeneration(func(active *activeGeneration) {
 		*active = activeGeneration{
-			dir: d, writtenPacks: slices.DeleteFunc(slices.Clone(r.segments), segmentInfo.isUnmergedSegment), archivedDurationMillis: a.ArchivedDurationMillis,
-			hasMissingPack: newestSegment(all).lastRecordAt.After(r.endTime()), // if a segment is newer than the end of the unbroken chain, an object in between is missing
+			dir: d, writtenPacks: slices.DeleteFunc(slices.Clone(r.segments), segmentInfo.isUnmergedSegment),
+			archivedDurationMillis: a.ArchivedDurationMillis,
+			// If a segment is newer than the end of the unbroken chain, an object in between is missing.
+			hasMissingPack: newestSegment(all).lastRecordAt.After(r.endTime()),
 		}
 	})
 	// Merge the small segments into one object of our own now. The archiver process that uploaded them may
@@ -113,12 +118,17 @@ func (a *Archiver) resumeFromSegmentHeaders(ctx context.Context, objects []segme
 	if err != nil {
 		return false, err
 	}
-	a.archiverProgress, a.lastRecordAt, a.openSegment, a.pendingPack = last.archiverProgress, last.info.lastRecordAt, segmentInfo{parentID: last.info.id}, recent
+	a.archiverProgress, a.lastRecordAt, a.openSegment, a.pendingPack =
+		last.archiverProgress, last.info.lastRecordAt, segmentInfo{parentID: last.info.id}, recent
 	a.feedCursor = changefeed.Cursor{ClusterID: last.ClusterID}
 	for _, p := range positions {
-		a.feedCursor.ResumeKeyspace(&metastorepb.ChangesPosition{Origin: p.KeyspaceOriginalID, Id: p.KeyspaceID, Revision: p.Revision, Sub: p.SubRevision, Sum: p.FirstChangeChecksum, Copying: p.BaseSnapshotInProgress}, p.BaseSnapshotComplete)
+		a.feedCursor.ResumeKeyspace(&metastorepb.ChangesPosition{
+			Origin: p.KeyspaceOriginalID, Id: p.KeyspaceID, Revision: p.Revision, Sub: p.SubRevision,
+			Sum: p.FirstChangeChecksum, Copying: p.BaseSnapshotInProgress,
+		}, p.BaseSnapshotComplete)
 	}
-	if last.RecipientsFingerprint != a.recipientsFingerprint() { // the encryption key has changed: force a base snapshot, so that restoring newer data does not need the old key
+	// The encryption key has changed: force a base snapshot, so that restoring newer data does not need the old key.
+	if last.RecipientsFingerprint != a.recipientsFingerprint() {
 		a.BaseSnapshotStartedAt = time.Time{}
 	}
 	a.publishStatus()

@@ -47,7 +47,8 @@ func (a *Archiver) updateStatus(change func(*ArchiverStatus)) {
 // no records are buffered, so that the status reports only uploaded recovery points.
 func (a *Archiver) publishStatus() {
 	a.updateStatus(func(s *ArchiverStatus) {
-		s.NewestRecoveryPointTime, s.NewestRecoveryPointRevision, s.GapCount, s.LastGapAt, s.BaseSnapshotComplete = a.NewestRecoveryPointTime, a.NewestRecoveryPointRevision, a.GapCount, a.LastGapAt, a.feedCursor.HasReceivedAllKeys()
+		s.NewestRecoveryPointTime, s.NewestRecoveryPointRevision, s.GapCount, s.LastGapAt, s.BaseSnapshotComplete =
+			a.NewestRecoveryPointTime, a.NewestRecoveryPointRevision, a.GapCount, a.LastGapAt, a.feedCursor.HasReceivedAllKeys()
 	})
 }
 
@@ -72,12 +73,17 @@ func (a *Archiver) StatusHandler() http.Handler {
 	seconds := func(t time.Time) float64 { return float64(max(t.UnixMilli(), 0)) / 1000 }
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_from_timestamp_seconds", Help: "Unix time of the oldest recovery point in the change archive."},
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "metastore_changes_from_timestamp_seconds", Help: "Unix time of the oldest recovery point in the change archive.",
+		},
 			func() float64 { return seconds(a.Status().OldestRecoveryPointTime) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_until_timestamp_seconds", Help: "Unix time of the newest recovery point in the change archive."},
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "metastore_changes_until_timestamp_seconds", Help: "Unix time of the newest recovery point in the change archive.",
+		},
 			func() float64 { return seconds(a.Status().NewestRecoveryPointTime) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "metastore_changes_gaps_total", Help: "Total number of gaps in the change archive, where " +
-			"changes were lost before they were archived."},
+		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "metastore_changes_gaps_total",
+			Help: "Total number of gaps in the change archive, where " +
+				"changes were lost before they were archived."},
 			func() float64 { return float64(a.Status().GapCount) }),
 	)
 	mux := http.NewServeMux()

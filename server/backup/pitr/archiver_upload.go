@@ -91,7 +91,8 @@ func (a *Archiver) endGeneration() (lost bool) {
 // the positions of all keyspaces, so that a search can start at this segment.
 func (a *Archiver) appendCheckpointIfDue(records []byte, at time.Time) ([]byte, error) {
 	a.openSegment.hasCheckpoint = false
-	if !a.openSegment.startsBaseSnapshot && (a.pendingPack.id != 0 || a.bytesSinceCheckpoint < checkpointIntervalBytesPerKeyspace*a.feedCursor.KeyspaceCount()) {
+	if !a.openSegment.startsBaseSnapshot &&
+		(a.pendingPack.id != 0 || a.bytesSinceCheckpoint < checkpointIntervalBytesPerKeyspace*a.feedCursor.KeyspaceCount()) {
 		return records, nil
 	}
 	checkpoint := a.feedCursor.EncodePositionsAsResponse()
@@ -116,7 +117,8 @@ func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 		return err
 	}
 	s, p := a.openSegment, a.pendingPack.withSegment(a.openSegment, encoded)
-	if s.startsBaseSnapshot || s.completesBaseSnapshot || len(a.bufferedRecords) >= segmentFlushThresholdBytes || len(encoded) >= largeSegmentBytes || len(p.encodedSegments) >= a.segmentsPerPack || p.sizeBytes >= packFlushThresholdBytes {
+	if s.startsBaseSnapshot || s.completesBaseSnapshot || len(a.bufferedRecords) >= segmentFlushThresholdBytes ||
+		len(encoded) >= largeSegmentBytes || len(p.encodedSegments) >= a.segmentsPerPack || p.sizeBytes >= packFlushThresholdBytes {
 		err = a.uploadPack(ctx, p)
 	} else {
 		s.dir = a.currentGeneration().dir.unmergedSegmentsDir(p.parentID)
@@ -200,7 +202,10 @@ func (a *Archiver) buildSegmentHeader() *segmentHeader {
 	}
 	add := func(k *changefeed.KeyspaceProgress) {
 		p := k.Position
-		h.KeyspacePositions = append(h.KeyspacePositions, storedFeedPosition{KeyspaceOriginalID: p.Origin, KeyspaceID: p.Id, Revision: p.Revision, SubRevision: p.Sub, FirstChangeChecksum: p.Sum, BaseSnapshotInProgress: p.Copying, BaseSnapshotComplete: k.HasReceivedAllKeys})
+		h.KeyspacePositions = append(h.KeyspacePositions, storedFeedPosition{
+			KeyspaceOriginalID: p.Origin, KeyspaceID: p.Id, Revision: p.Revision, SubRevision: p.Sub,
+			FirstChangeChecksum: p.Sum, BaseSnapshotInProgress: p.Copying, BaseSnapshotComplete: k.HasReceivedAllKeys,
+		})
 	}
 	if !h.ListsOnlyChangedKeyspaces {
 		for _, k := range a.feedCursor.Keyspaces() {

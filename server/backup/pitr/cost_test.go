@@ -27,11 +27,15 @@ func archiveCost(t *testing.T, days, idleKeyspaces int, interval time.Duration) 
 	day = m.store.takeCost()
 	m.restart()
 	restart = m.store.takeCost()
-	for u, at := range map[RecoveryTarget]time.Time{{UseLatest: true}: last, {Time: noon}: noon, {Revision: revision}: noon, {Revision: m.keyspaces[0].revision - 1}: last.Add(-interval)} {
+	for u, at := range map[RecoveryTarget]time.Time{
+		{UseLatest: true}: last, {Time: noon}: noon, {Revision: revision}: noon,
+		{Revision: m.keyspaces[0].revision - 1}: last.Add(-interval),
+	} {
 		m.want(u, "", at)
 		restoreRequests = max(restoreRequests, m.store.takeCost().requests)
 	}
-	t.Logf("%d days, %d idle keyspaces, a segment every %s: the last day %+v, a restart %+v, a restore %d requests", days, idleKeyspaces, interval, day, restart, restoreRequests)
+	t.Logf("%d days, %d idle keyspaces, a segment every %s: the last day %+v, a restart %+v, a restore %d requests",
+		days, idleKeyspaces, interval, day, restart, restoreRequests)
 	return day, restart, restoreRequests
 }
 

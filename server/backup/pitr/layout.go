@@ -69,7 +69,8 @@ func (s segmentInfo) mergeWithNext(next segmentInfo) segmentInfo {
 	if s.id == 0 {
 		return next
 	}
-	s.lastRecordAt, s.id, s.completesBaseSnapshot, s.hasGapOrKeyspaceDeletion = next.lastRecordAt, next.id, s.completesBaseSnapshot || next.completesBaseSnapshot, s.hasGapOrKeyspaceDeletion || next.hasGapOrKeyspaceDeletion
+	s.lastRecordAt, s.id, s.completesBaseSnapshot, s.hasGapOrKeyspaceDeletion = next.lastRecordAt, next.id, s.completesBaseSnapshot ||
+		next.completesBaseSnapshot, s.hasGapOrKeyspaceDeletion || next.hasGapOrKeyspaceDeletion
 	return s
 }
 
@@ -80,8 +81,10 @@ func (s segmentInfo) fileName() string {
 		}
 		return ""
 	}
-	return fmt.Sprintf("%s-%dms-%016x-%016x%s%s%s%s.changes", s.firstRecordAt.UTC().Format(objectNameTimeFormat), s.lastRecordAt.UnixMilli()-s.firstRecordAt.UnixMilli(), s.id, s.parentID,
-		flag(s.startsBaseSnapshot, "full"), flag(s.completesBaseSnapshot, "whole"), flag(s.hasCheckpoint, "checkpoint"), flag(s.hasGapOrKeyspaceDeletion, "break"))
+	return fmt.Sprintf("%s-%dms-%016x-%016x%s%s%s%s.changes", s.firstRecordAt.UTC().Format(objectNameTimeFormat),
+		s.lastRecordAt.UnixMilli()-s.firstRecordAt.UnixMilli(), s.id, s.parentID,
+		flag(s.startsBaseSnapshot, "full"), flag(s.completesBaseSnapshot, "whole"),
+		flag(s.hasCheckpoint, "checkpoint"), flag(s.hasGapOrKeyspaceDeletion, "break"))
 }
 
 // objectName returns the segment's full name at the destination, within the named archive.
@@ -93,7 +96,8 @@ func (s segmentInfo) isUnmergedSegment() bool {
 	return path.Base(path.Dir(s.dir)) == unmergedSegmentsDirName
 }
 
-var segmentFileNamePattern = regexp.MustCompile(`^([0-9T.]+Z)-([0-9]{1,15})ms-([0-9a-f]{16})-([0-9a-f]{16})(-full)?(-whole)?(-checkpoint)?(-break)?\.changes$`)
+var segmentFileNamePattern = regexp.MustCompile(
+	`^([0-9T.]+Z)-([0-9]{1,15})ms-([0-9a-f]{16})-([0-9a-f]{16})(-full)?(-whole)?(-checkpoint)?(-break)?\.changes$`)
 
 // parseSegmentFileName parses an object's file name. It returns false if the name is not that of a segment or pack.
 func parseSegmentFileName(file string) (s segmentInfo, ok bool) {
@@ -108,7 +112,8 @@ func parseSegmentFileName(file string) (s segmentInfo, ok bool) {
 	s.id, errs[2] = strconv.ParseUint(m[3], 16, 64)
 	s.parentID, errs[3] = strconv.ParseUint(m[4], 16, 64)
 	s.lastRecordAt = time.UnixMilli(s.firstRecordAt.UnixMilli() + millis).UTC()
-	s.startsBaseSnapshot, s.completesBaseSnapshot, s.hasCheckpoint, s.hasGapOrKeyspaceDeletion = m[5] != "", m[6] != "", m[7] != "", m[8] != ""
+	s.startsBaseSnapshot, s.completesBaseSnapshot, s.hasCheckpoint, s.hasGapOrKeyspaceDeletion =
+		m[5] != "", m[6] != "", m[7] != "", m[8] != ""
 	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.fileName() == file
 }
 
@@ -124,7 +129,8 @@ const generationSortKeyDigits = 14
 var generationDirPattern = regexp.MustCompile(`^[0-9]{14}-[0-9T.]+Z-[0-9a-f]{16}$`)
 
 func newGenerationDir(archivedMillis int64, first segmentInfo) generationDir {
-	return generationDir(fmt.Sprintf("%0*d-%s-%016x", generationSortKeyDigits, archivedMillis, first.firstRecordAt.UTC().Format(objectNameTimeFormat), first.id))
+	return generationDir(fmt.Sprintf("%0*d-%s-%016x", generationSortKeyDigits, archivedMillis,
+		first.firstRecordAt.UTC().Format(objectNameTimeFormat), first.id))
 }
 
 func (d generationDir) isValid() bool { return generationDirPattern.MatchString(string(d)) }

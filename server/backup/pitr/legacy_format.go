@@ -90,6 +90,10 @@ func (a Archive) writeFormatUpgradeMarker(ctx context.Context, f legacyArchiveSu
 		return nil
 	}
 	at := f.newestSegment.lastRecordAt.Add(time.Millisecond)
-	fence, b := segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: formatUpgradeMarkerID, parentID: f.newestSegment.id, startsBaseSnapshot: true}, encodeObject(make([]byte, 4)) // add padding, so that older versions report an unsupported format rather than a truncated object
+	// Add padding, so that older versions report an unsupported format rather than a truncated object.
+	fence, b := segmentInfo{
+		dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: formatUpgradeMarkerID,
+		parentID: f.newestSegment.id, startsBaseSnapshot: true,
+	}, encodeObject(make([]byte, 4))
 	return a.Store.Put(ctx, fence.objectName(a.Name), bytes.NewReader(b), int64(len(b)))
 }

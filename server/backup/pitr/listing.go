@@ -53,7 +53,9 @@ func (a Archive) readHeadFile(ctx context.Context) (h archiveHeadFile, err error
 		return archiveHeadFile{}, nil
 	}
 	if h.FormatVersion > segmentFormatVersion {
-		return h, failure.Errorf(failure.NewerFormat, "change archive %q has format %d, but this version supports only up to %d; use a newer version", a.Name, h.FormatVersion, segmentFormatVersion)
+		return h, failure.Errorf(failure.NewerFormat,
+			"change archive %q has format %d, but this version supports only up to %d; use a newer version", a.Name,
+			h.FormatVersion, segmentFormatVersion)
 	}
 	return h, nil
 }
@@ -100,7 +102,8 @@ func (a Archive) listSegmentsInDir(ctx context.Context, dir string) (all []segme
 // merged object, the merged object sorts last, which makes buildGenerations prefer it.
 func sortSegments(all []segmentInfo) {
 	slices.SortFunc(all, func(a, b segmentInfo) int {
-		return cmp.Or(a.firstRecordAt.Compare(b.firstRecordAt), a.lastRecordAt.Compare(b.lastRecordAt), cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
+		return cmp.Or(a.firstRecordAt.Compare(b.firstRecordAt), a.lastRecordAt.Compare(b.lastRecordAt),
+			cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
 	})
 }
 
@@ -124,7 +127,9 @@ const unmergedSegmentSearchDepth = 3
 // live argument is true if an archiver may still be writing to d.
 //
 // The packs are listed again at the end, because the archiver may have merged segments in the meantime.
-func (a Archive) appendUnmergedSegments(ctx context.Context, d generationDir, packs []segmentInfo, parents map[uint64]bool, live bool) ([]segmentInfo, error) {
+func (a Archive) appendUnmergedSegments(
+	ctx context.Context, d generationDir, packs []segmentInfo, parents map[uint64]bool, live bool,
+) ([]segmentInfo, error) {
 	var packsToCheck []uint64
 	known := make(map[uint64]bool, len(packs))
 	for i, p := range packs {
@@ -197,7 +202,9 @@ func listSegments(ctx context.Context, s destination.Store, name string) ([]segm
 		if all = append(all, objects...); len(objects) > 0 {
 			missing = nil
 		} else if d == head.NewestGeneration {
-			missing = failure.Errorf(failure.Corrupt, "change archive %q is incomplete: %w (%s); pass a time to --until to restore from an older generation", name, errNewestGenerationMissing, d.packsDir())
+			missing = failure.Errorf(failure.Corrupt,
+				"change archive %q is incomplete: %w (%s); pass a time to --until to restore from an older generation",
+				name, errNewestGenerationMissing, d.packsDir())
 		}
 	}
 	sortSegments(all)

@@ -154,7 +154,8 @@ type model struct {
 func newModel(t *testing.T, keep, fullEvery time.Duration) *model {
 	m := &model{
 		t: t, clock: longAgo, store: &countingStore{dirs: map[string]map[string][]byte{}},
-		clusterID: 1, keyspaces: map[uint32]*modelKeyspace{0: {name: changefeed.DefaultKeyspaceName, revision: 1}}, interval: 10 * time.Second,
+		clusterID: 1, keyspaces: map[uint32]*modelKeyspace{0: {name: changefeed.DefaultKeyspaceName, revision: 1}},
+		interval: 10 * time.Second,
 	}
 	o := ArchiverConfig{
 		Archive: Archive{Store: m.store, Name: "all"}, Compression: codec.CompressionNone,
@@ -195,7 +196,9 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 		if was != nil && !k.gap && was.Position.Revision == k.revision && was.Position.Description != 0 && !was.Position.Copying {
 			continue
 		}
-		c := &metastorepb.KeyspaceChanges{Position: &metastorepb.ChangesPosition{Origin: origin, Revision: k.revision, Description: 1, Copying: true}}
+		c := &metastorepb.KeyspaceChanges{
+			Position: &metastorepb.ChangesPosition{Origin: origin, Revision: k.revision, Description: 1, Copying: true},
+		}
 		switch {
 		case was == nil:
 			c.Beginning, k.gap = metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW, false
@@ -252,7 +255,8 @@ func (m *model) find(u RecoveryTarget, keyspace string) (*recoveryPointLocation,
 // want checks that a target selects the point at the given time, and replays that point.
 func (m *model) want(u RecoveryTarget, keyspace string, at time.Time) {
 	m.t.Helper()
-	r, err := m.archive.Replay(m.t.Context(), NewRecoveryQuery(u, keyspace, false), "", changefeed.ReplayerOptions{TrackSizesOnly: true}, discardLogger)
+	r, err := m.archive.Replay(m.t.Context(), NewRecoveryQuery(u, keyspace, false), "",
+		changefeed.ReplayerOptions{TrackSizesOnly: true}, discardLogger)
 	if err != nil {
 		m.t.Fatalf("%+v of %q: %v", u, keyspace, err)
 	}

@@ -136,7 +136,8 @@ func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generation
 		if err != nil {
 			return -1, err
 		}
-		if !completedAt.IsZero() && !completedAt.After(expired) && d.archivedDurationAtStartMillis()+completedAt.Sub(start).Milliseconds() <= expiredMillis {
+		if !completedAt.IsZero() && !completedAt.After(expired) &&
+			d.archivedDurationAtStartMillis()+completedAt.Sub(start).Milliseconds() <= expiredMillis {
 			return i, nil
 		}
 	}
@@ -158,7 +159,8 @@ func (a *Archiver) pruneGeneration(ctx context.Context, d generationDir) (droppe
 		if age := a.now().Sub(last); age < a.config.Retention && age > -maxClockSkew {
 			return false, nil
 		}
-		a.config.Logger.Info("deleting an expired base snapshot and its changes", "from", packs[0].firstRecordAt, "until", last, "keep", a.config.Retention.String())
+		a.config.Logger.Info("deleting an expired base snapshot and its changes", "from", packs[0].firstRecordAt,
+			"until", last, "keep", a.config.Retention.String())
 	}
 	err = a.archive.deleteGeneration(ctx, d)
 	return err == nil, err
@@ -174,10 +176,12 @@ func (a *Archiver) pruneLegacySegments(ctx context.Context, superseded bool, arc
 	}
 	expired := a.now().Add(-a.config.Retention)
 	if superseded && !legacy.newestSegment.lastRecordAt.After(expired) {
-		a.config.Logger.Info("deleting expired format 1 segments", "until", legacy.newestSegment.lastRecordAt, "keep", a.config.Retention.String())
+		a.config.Logger.Info("deleting expired format 1 segments", "until", legacy.newestSegment.lastRecordAt, "keep",
+			a.config.Retention.String())
 		return from, a.archive.deleteLegacySegments(ctx, legacy, func(segmentInfo) bool { return true })
 	}
-	if byArchive := legacy.newestSegment.lastRecordAt.Add(time.Duration(archivedMillis)*time.Millisecond - a.config.Retention); byArchive.Before(expired) {
+	if byArchive := legacy.newestSegment.lastRecordAt.Add(
+		time.Duration(archivedMillis)*time.Millisecond - a.config.Retention); byArchive.Before(expired) {
 		expired = byArchive
 	}
 	var before time.Time
@@ -191,7 +195,8 @@ func (a *Archiver) pruneLegacySegments(ctx context.Context, superseded bool, arc
 	if before.IsZero() || !legacy.baseSnapshotBoundaries[0].firstRecordAt.Before(before) {
 		return from, nil
 	}
-	a.config.Logger.Info("deleting expired base snapshots and their changes", "from", legacy.baseSnapshotBoundaries[0].firstRecordAt, "until", before, "keep", a.config.Retention.String())
+	a.config.Logger.Info("deleting expired base snapshots and their changes", "from",
+		legacy.baseSnapshotBoundaries[0].firstRecordAt, "until", before, "keep", a.config.Retention.String())
 	return from, a.archive.deleteLegacySegments(ctx, legacy, func(s segmentInfo) bool { return s.firstRecordAt.Before(before) })
 }
 
@@ -231,7 +236,9 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 		return nil
 	})
 	for i := 0; i < len(dirs) && err == nil; i++ {
-		var files []string // sorted oldest first, so the base snapshot is deleted before its changes and an interrupted deletion leaves no gap
+		// Sorted oldest first, so the base snapshot is deleted before its changes and an interrupted deletion leaves no
+		// gap.
+		var files []string
 		files, err = a.Store.ListBackupFiles(ctx, path.Join(a.Name, dirs[i]))
 		for _, file := range files {
 			if _, ok := parseObjectOrTempFileName(file); ok && err == nil {
@@ -246,7 +253,9 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 // deletes the segments that start a base snapshot, and then the rest in no particular order. An interrupted
 // deletion therefore cannot leave a base snapshot whose later segments are partly missing.
 func (a Archive) deleteLegacySegments(ctx context.Context, legacy legacyArchiveSummary, shouldDelete func(segmentInfo) bool) error {
-	if err := a.deleteSegments(ctx, slices.DeleteFunc(slices.Clone(legacy.baseSnapshotBoundaries), func(s segmentInfo) bool { return !s.startsBaseSnapshot || !shouldDelete(s) })); err != nil {
+	if err := a.deleteSegments(ctx, slices.DeleteFunc(slices.Clone(legacy.baseSnapshotBoundaries), func(s segmentInfo) bool {
+		return !s.startsBaseSnapshot || !shouldDelete(s)
+	})); err != nil {
 		return err
 	}
 	dir := path.Join(a.Name, legacyFormatDirName)

@@ -134,7 +134,8 @@ func TestEmptyGenerationIsNotAGap(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)
 	m.run(time.Minute)
-	m.store.set(path.Join("all", newGenerationDir(m.ArchivedDurationMillis+1, segmentInfo{firstRecordAt: m.clock, id: 1}).packsDir(), "x"+destination.TempFileInfix), []byte("x"))
+	m.store.set(path.Join("all", newGenerationDir(m.ArchivedDurationMillis+1, segmentInfo{firstRecordAt: m.clock, id: 1}).packsDir(),
+		"x"+destination.TempFileInfix), []byte("x"))
 	m.restart()
 	must(t)(nil, m.pruneExpiredGenerations(t.Context()))
 	if m.want(RecoveryTarget{UseLatest: true}, "", m.run(time.Minute)); m.Status().GapCount > 0 {
@@ -162,7 +163,8 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	// length first, so the object must have at least 45 bytes.
 	m.restart()
 	legacy := m.store.objects("/changes/")
-	if b := m.store.dirs["all/changes"][filepath.Base(legacy[len(legacy)-1])]; len(legacy) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormatVersion {
+	if b := m.store.dirs["all/changes"][filepath.Base(legacy[len(legacy)-1])]; len(legacy) != 4 || len(b) < 45 ||
+		b[len(segmentMagic)] != segmentFormatVersion {
 		t.Errorf("the directory of format 1 has %v", legacy)
 	}
 	if m.run(15 * time.Minute); len(m.store.objects("/changes/")) > 0 {
@@ -176,7 +178,10 @@ func TestFormat1GenerationsExpire(t *testing.T) {
 	m := newModel(t, 30*time.Minute, 10*time.Minute)
 	for i := range uint64(40) {
 		at := longAgo.Add(time.Duration(i-40) * time.Minute)
-		m.store.set(segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: i + 1, parentID: i, startsBaseSnapshot: i%10 == 0, completesBaseSnapshot: i%10 == 1}.objectName("all"), []byte("unread"))
+		m.store.set(segmentInfo{
+			dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: i + 1, parentID: i,
+			startsBaseSnapshot: i%10 == 0, completesBaseSnapshot: i%10 == 1,
+		}.objectName("all"), []byte("unread"))
 	}
 	m.clock = m.clock.Add(10_000 * time.Hour)
 	m.restart()

@@ -45,7 +45,8 @@ const TargetTimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
 // String describes the point, including the flags that select it again.
 func (m RecoveryPoint) String() string {
-	return fmt.Sprintf("revision %[2]d of keyspace %[3]s (--until=%[1]s --until-revision=%[2]d --keyspace=%[3]s)", m.Time.Format(TargetTimeFormat), m.Revision, m.Keyspace)
+	return fmt.Sprintf("revision %[2]d of keyspace %[3]s (--until=%[1]s --until-revision=%[2]d --keyspace=%[3]s)",
+		m.Time.Format(TargetTimeFormat), m.Revision, m.Keyspace)
 }
 
 // MaxRecoveryPointLag is the maximum time by which a recovery point may precede the target time.
@@ -71,7 +72,10 @@ func NewRecoveryQuery(target RecoveryTarget, name string, onlyKeyspace bool) Rec
 	if name == "" {
 		name = changefeed.DefaultKeyspaceName
 	}
-	return RecoveryQuery{RecoveryTarget: target, keyspaceName: name, onlySelectedKeyspace: onlyKeyspace, selectKeyspace: func(c *changefeed.Cursor) *changefeed.KeyspaceProgress { return c.KeyspaceByName(name) }}
+	return RecoveryQuery{
+		RecoveryTarget: target, keyspaceName: name, onlySelectedKeyspace: onlyKeyspace,
+		selectKeyspace: func(c *changefeed.Cursor) *changefeed.KeyspaceProgress { return c.KeyspaceByName(name) },
+	}
 }
 
 // WithSingleKeyspaceAutoSelect returns a copy of the query that ignores the keyspace name if the archive was
@@ -100,11 +104,16 @@ type recoveryPointLocation struct {
 
 // recoveryPointAt returns the recovery point just after the given change feed response, or nil if the
 // keyspaces that the query needs cannot be restored to that point.
-func (g RecoveryQuery) recoveryPointAt(r *archiveGeneration, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.KeyspaceProgress) *recoveryPointLocation {
+func (g RecoveryQuery) recoveryPointAt(
+	r *archiveGeneration, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.KeyspaceProgress,
+) *recoveryPointLocation {
 	if k == nil || response.More || !k.HasReceivedAllKeys || !g.onlySelectedKeyspace && !c.HasReceivedAllKeys() {
 		return nil
 	}
-	return &recoveryPointLocation{RecoveryPoint{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, SupportsTimeAndRevisionTarget: true}, r, k.Position.Origin}
+	return &recoveryPointLocation{
+		RecoveryPoint{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, SupportsTimeAndRevisionTarget: true},
+		r, k.Position.Origin,
+	}
 }
 
 // findRecoveryPoint returns the recovery point that the query selects.
@@ -144,13 +153,16 @@ type timeSearchResult struct {
 // searchGenerationByTime finds the recovery points nearest to the target time in one generation (a base
 // snapshot and the changes after it). If skipLater is true, it returns early when the whole generation is
 // newer than the target time.
-func (a Archive) searchGenerationByTime(ctx context.Context, r *archiveGeneration, g RecoveryQuery, skipLater bool) (s timeSearchResult, err error) {
+func (a Archive) searchGenerationByTime(
+	ctx context.Context, r *archiveGeneration, g RecoveryQuery, skipLater bool,
+) (s timeSearchResult, err error) {
 	if skipLater && !g.UseLatest && r.segments[0].firstRecordAt.After(g.Time) {
 		return timeSearchResult{startsAfterTarget: true}, nil
 	}
 	starts := r.scanStartIndexes()
 	i := len(starts) - 1
-	for i > 0 && !g.UseLatest && r.segments[starts[i]].firstRecordAt.After(g.Time) && (g.onlySelectedKeyspace || starts[i] > r.baseSnapshotEndIndex()) {
+	for i > 0 && !g.UseLatest && r.segments[starts[i]].firstRecordAt.After(g.Time) &&
+		(g.onlySelectedKeyspace || starts[i] > r.baseSnapshotEndIndex()) {
 		i--
 	}
 	err = retryWithDecreasingIndex(i, func(i int) (bool, error) {
@@ -178,10 +190,12 @@ func (a Archive) searchGenerationByTime(ctx context.Context, r *archiveGeneratio
 // findPointByTime returns the newest recovery point at or before the target time.
 func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointLocation, error) {
 	var before, after *recoveryPointLocation
-	var later *archiveGeneration // a skipped generation that is newer than the target; searched only to suggest a recovery point in the error
+	// A skipped generation that is newer than the target; searched only to suggest a recovery point in the error.
+	var later *archiveGeneration
 	reached := false
 	for _, r := range slices.Backward(buildGenerations(all)) {
-		if before != nil && !r.endTime().After(before.Time) { // this generation ends before the best recovery point found so far, so it cannot contain a better one
+		// This generation ends before the best recovery point found so far, so it cannot contain a better one.
+		if before != nil && !r.endTime().After(before.Time) {
 			continue
 		}
 		s, err := a.searchGenerationByTime(ctx, r, g, true)
@@ -249,5 +263,7 @@ func (a Archive) noRecoveryPointError(g RecoveryQuery, nearest ...*recoveryPoint
 		return failure.Errorf(failure.NoRecoveryPoint, "cannot restore %s: change archive %q has no complete base snapshot of "+
 			"keyspace %q; use --keyspace to select another keyspace", target, a.Name, g.keyspaceName)
 	}
-	return failure.Errorf(failure.NoRecoveryPoint, "cannot restore %s of keyspace %q from change archive %q; nearest recovery points: %s", target, g.keyspaceName, a.Name, strings.Join(available, " and "))
+	return failure.Errorf(failure.NoRecoveryPoint,
+		"cannot restore %s of keyspace %q from change archive %q; nearest recovery points: %s", target, g.keyspaceName,
+		a.Name, strings.Join(available, " and "))
 }

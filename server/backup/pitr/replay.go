@@ -27,7 +27,9 @@ type ReplayResult struct {
 // Replay finds the recovery point for a query and reads the keyspaces' contents at that point. It overwrites
 // o.ShouldRetainKeyspace to match the query. If clusterID is not empty, the point must belong to that
 // cluster. The caller must close the result.
-func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger) (*ReplayResult, error) {
+func (a Archive) Replay(
+	ctx context.Context, g RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger,
+) (*ReplayResult, error) {
 	g.clusterID = clusterID
 	m, err := a.findRecoveryPoint(ctx, g)
 	if err != nil {
@@ -42,7 +44,9 @@ func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, 
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	r.SelectedKeyspaces = slices.DeleteFunc(r.Keyspaces(), func(k *changefeed.KeyspaceProgress) bool { return !o.ShouldRetainKeyspace(k.Position.Origin) })
+	r.SelectedKeyspaces = slices.DeleteFunc(r.Keyspaces(), func(k *changefeed.KeyspaceProgress) bool {
+		return !o.ShouldRetainKeyspace(k.Position.Origin)
+	})
 	return r, nil
 }
 

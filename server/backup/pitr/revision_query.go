@@ -22,12 +22,14 @@ const revisionBumpDetectionThreshold = 100_000_000
 func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointLocation, error) {
 	var ranges, matches []*revisionRange
 	for _, r := range slices.Backward(buildGenerations(all)) {
-		if g.isAfterTarget(r.segments[0].firstRecordAt) || !g.Time.IsZero() && len(matches) > 0 && !r.endTime().After(matches[len(matches)-1].pointBeforeTarget.Time) {
+		if g.isAfterTarget(r.segments[0].firstRecordAt) ||
+			!g.Time.IsZero() && len(matches) > 0 && !r.endTime().After(matches[len(matches)-1].pointBeforeTarget.Time) {
 			continue
 		}
 		more, err := a.searchGenerationByRevision(ctx, r, g)
 		if err != nil && len(matches) > 0 {
-			return nil, fmt.Errorf("search older parts of the change archive for revision %d (to skip the search, add %s): %w", g.Revision, matches[len(matches)-1].formatUntilFlag(), err)
+			return nil, fmt.Errorf("search older parts of the change archive for revision %d (to skip the search, add %s): %w",
+				g.Revision, matches[len(matches)-1].formatUntilFlag(), err)
 		}
 		if err != nil {
 			return nil, err
@@ -63,13 +65,18 @@ func (g RecoveryQuery) rangesContainingRevision(ranges []*revisionRange) (matche
 		return u.pointBeforeTarget == nil || u.pointBeforeTarget.Revision != g.Revision
 	})
 	slices.SortStableFunc(ranges, func(a, b *revisionRange) int {
-		if g.Time.IsZero() && a.archivedDurationAtPointMillis != 0 && b.archivedDurationAtPointMillis != 0 && a.archivedDurationAtPointMillis != b.archivedDurationAtPointMillis {
-			return cmp.Compare(a.archivedDurationAtPointMillis, b.archivedDurationAtPointMillis) // compare the archiver's total running time instead of timestamps, because the wall clock may have been wrong
+		if g.Time.IsZero() && a.archivedDurationAtPointMillis != 0 && b.archivedDurationAtPointMillis != 0 &&
+			a.archivedDurationAtPointMillis != b.archivedDurationAtPointMillis {
+			// Compare the archiver's total running time instead of timestamps, because the wall clock may have been
+			// wrong.
+			return cmp.Compare(a.archivedDurationAtPointMillis, b.archivedDurationAtPointMillis)
 		}
 		return a.pointBeforeTarget.Time.Compare(b.pointBeforeTarget.Time)
 	})
 	for _, u := range ranges {
-		matches = append(slices.DeleteFunc(matches, func(earlier *revisionRange) bool { return u.hasSameDataAtRevision(earlier, g.Revision) }), u)
+		matches = append(slices.DeleteFunc(matches, func(earlier *revisionRange) bool {
+			return u.hasSameDataAtRevision(earlier, g.Revision)
+		}), u)
 	}
 	return matches
 }
@@ -79,7 +86,8 @@ func (g RecoveryQuery) rangesContainingRevision(ranges []*revisionRange) (matche
 // time or the keyspace's revision stayed at rev between them.
 func (u *revisionRange) hasSameDataAtRevision(earlier *revisionRange, rev int64) bool {
 	previous, current := earlier.endPosition, u.startPosition
-	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart && (previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
+	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart &&
+		(previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
 	return u.revisionHistoryID == earlier.revisionHistoryID && (stayed || !u.startTime.After(earlier.endTime))
 }
 
@@ -104,10 +112,12 @@ func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, ranges, matches []*re
 	m := matches[0]
 	if slices.ContainsFunc(ranges, func(u *revisionRange) bool {
 		above := u.startPosition.Revision - g.Revision
-		return (u.revisionHistoryID != m.revisionHistoryID || u.revisionDecreasedAtStart) && u.startTime.After(m.pointBeforeTarget.Time) && above < revisionBumpDetectionThreshold
+		return (u.revisionHistoryID != m.revisionHistoryID || u.revisionDecreasedAtStart) &&
+			u.startTime.After(m.pointBeforeTarget.Time) && above < revisionBumpDetectionThreshold
 	}) {
 		return failure.Errorf(failure.NoRecoveryPoint, "revision %d of keyspace %q is ambiguous: change archive %q contains it "+
-			"only in an abandoned history, but a later history may have had it too; to restore the abandoned history, add %s", g.Revision, g.keyspaceName, a.Name, choices[0])
+			"only in an abandoned history, but a later history may have had it too; to restore the abandoned history, add %s",
+			g.Revision, g.keyspaceName, a.Name, choices[0])
 	}
 	return nil
 }
@@ -133,8 +143,12 @@ func (a Archive) revisionNotFoundError(ctx context.Context, ranges []*revisionRa
 	}
 	after := above.pointAfterTarget
 	if after == nil { // the first scan ended before it reached a recovery point after the target revision, so scan further
-		s := &revisionScan{generationScan: generationScan{RecoveryQuery: g, generation: above.generation}, stopAtPointAfterTarget: true, startObjectIndex: above.scanStartObjectIndex}
-		if err := a.scanObjects(ctx, &s.generationScan, s.startObjectIndex, len(s.generation.segments), s.onCheckpoint, s.onRecord); err != nil {
+		s := &revisionScan{
+			generationScan:         generationScan{RecoveryQuery: g, generation: above.generation},
+			stopAtPointAfterTarget: true, startObjectIndex: above.scanStartObjectIndex,
+		}
+		if err := a.scanObjects(ctx, &s.generationScan, s.startObjectIndex, len(s.generation.segments), s.onCheckpoint,
+			s.onRecord); err != nil {
 			return err
 		}
 		if s.currentRange != nil {

@@ -72,14 +72,18 @@ type revisionScan struct {
 // searchGenerationByRevision searches one generation (a base snapshot and the changes after it) for the
 // target revision, and returns the revision ranges that it finds. It reads few objects, because it uses
 // binary search wherever the revision cannot decrease.
-func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGeneration, g RecoveryQuery) (ranges []*revisionRange, err error) {
+func (a Archive) searchGenerationByRevision(
+	ctx context.Context, r *archiveGeneration, g RecoveryQuery,
+) (ranges []*revisionRange, err error) {
 	starts := r.scanStartIndexes()
 	for len(starts) > 1 && g.isAfterTarget(r.segments[starts[len(starts)-1]].firstRecordAt) {
 		starts = starts[:len(starts)-1]
 	}
 	ends := append(slices.Clone(starts[1:]), len(r.segments))
 	breaks := func(i int) bool {
-		return slices.ContainsFunc(r.segments[starts[i]:ends[i]], func(s segmentInfo) bool { return s.hasGapOrKeyspaceDeletion || s.dir == legacyFormatDirName })
+		return slices.ContainsFunc(r.segments[starts[i]:ends[i]], func(s segmentInfo) bool {
+			return s.hasGapOrKeyspaceDeletion || s.dir == legacyFormatDirName
+		})
 	}
 	for lo, hi := 0, 0; lo < len(starts); lo = hi + 1 {
 		var monotonicFrom time.Time
@@ -94,9 +98,13 @@ func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGener
 		}
 		var s *revisionScan
 		err = retryWithDecreasingIndex(lo+i, func(i int) (bool, error) {
-			s = &revisionScan{generationScan: generationScan{RecoveryQuery: g, generation: r}, monotonicRevisionStartTime: monotonicFrom, startObjectIndex: starts[i]}
+			s = &revisionScan{
+				generationScan:             generationScan{RecoveryQuery: g, generation: r},
+				monotonicRevisionStartTime: monotonicFrom, startObjectIndex: starts[i],
+			}
 			err := a.scanObjects(ctx, &s.generationScan, s.startObjectIndex, ends[hi], s.onCheckpoint, s.onRecord)
-			return s.mayHaveSkippedRecoveryPoints && len(s.ranges) > 0 && s.ranges[0].startsBeforeScan && s.ranges[0].pointBeforeTarget == nil && s.ranges[0].startPosition.Revision <= g.Revision, err
+			return s.mayHaveSkippedRecoveryPoints && len(s.ranges) > 0 && s.ranges[0].startsBeforeScan &&
+				s.ranges[0].pointBeforeTarget == nil && s.ranges[0].startPosition.Revision <= g.Revision, err
 		})
 		if err != nil {
 			return nil, err
@@ -154,7 +162,10 @@ func (s *revisionScan) historyIDFor(k *changefeed.KeyspaceProgress) revisionHist
 }
 
 func (s *revisionScan) beginRange(at time.Time, k *changefeed.KeyspaceProgress) {
-	s.currentRange = &revisionRange{revisionHistoryID: s.historyIDFor(k), generation: s.generation, startTime: at, startPosition: k.Position, scanStartObjectIndex: s.startObjectIndex, endTime: at, endPosition: k.Position, newestSeenRevision: k.Position.Revision}
+	s.currentRange = &revisionRange{
+		revisionHistoryID: s.historyIDFor(k), generation: s.generation, startTime: at, startPosition: k.Position,
+		scanStartObjectIndex: s.startObjectIndex, endTime: at, endPosition: k.Position, newestSeenRevision: k.Position.Revision,
+	}
 	s.ranges = append(s.ranges, s.currentRange)
 }
 
@@ -164,7 +175,8 @@ func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) er
 	begins := func(c *metastorepb.KeyspaceChanges) bool {
 		return changefeed.RestartsChangeFeed(c) && c.Position.Origin == k.Position.Origin
 	}
-	if previous := s.currentRange; k == nil || previous == nil || previous.revisionHistoryID != s.historyIDFor(k) || slices.ContainsFunc(r.Keyspaces, begins) {
+	if previous := s.currentRange; k == nil || previous == nil || previous.revisionHistoryID != s.historyIDFor(k) ||
+		slices.ContainsFunc(r.Keyspaces, begins) {
 		if s.currentRange = nil; late {
 			return errStopIteration
 		}
@@ -187,7 +199,8 @@ func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) er
 		u.pointAfterTarget = point
 	}
 	passed := rev > s.Revision && !s.monotonicRevisionStartTime.IsZero() && !at.Before(s.monotonicRevisionStartTime)
-	if late && (u.pointBeforeTarget == nil || point != nil || rev >= s.Revision) || passed || s.stopAtPointAfterTarget && u.pointAfterTarget != nil {
+	if late && (u.pointBeforeTarget == nil || point != nil || rev >= s.Revision) || passed ||
+		s.stopAtPointAfterTarget && u.pointAfterTarget != nil {
 		return errStopIteration
 	}
 	return nil

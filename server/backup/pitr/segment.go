@@ -98,7 +98,8 @@ func encodeSegment(h *segmentHeader, records []byte, recipients []age.Recipient)
 
 // encodeObject serializes an object from encoded segments.
 func encodeObject(segments ...[]byte) []byte {
-	b := slices.Concat(slices.Concat([][]byte{[]byte(segmentMagic), {segmentFormatVersion}}, segments, [][]byte{make([]byte, sha256.Size)})...)
+	b := slices.Concat(slices.Concat([][]byte{[]byte(segmentMagic), {segmentFormatVersion}}, segments,
+		[][]byte{make([]byte, sha256.Size)})...)
 	end := len(b) - sha256.Size
 	sum := sha256.Sum256(b[:end])
 	copy(b[end:], sum[:])
@@ -155,7 +156,8 @@ func readObject(ctx context.Context, s destination.Store, name string, object se
 		combined = combined.mergeWithNext(one.info)
 	}
 	if err == nil && combined.fileName() != object.fileName() {
-		err = failure.Errorf(failure.Corrupt, "the object's name does not match its contents: it was originally stored as %s", combined.fileName())
+		err = failure.Errorf(failure.Corrupt,
+			"the object's name does not match its contents: it was originally stored as %s", combined.fileName())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", object.objectName(name), err)
@@ -173,7 +175,8 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 	}
 	format, b := b[len(segmentMagic)], b[len(segmentMagic)+1:]
 	if format > segmentFormatVersion {
-		return nil, failure.Errorf(failure.NewerFormat, "the object has format %d, but this version supports only up to %d; use a newer version", format, segmentFormatVersion)
+		return nil, failure.Errorf(failure.NewerFormat,
+			"the object has format %d, but this version supports only up to %d; use a newer version", format, segmentFormatVersion)
 	}
 	for len(b) > 0 {
 		s := &storedSegment{}

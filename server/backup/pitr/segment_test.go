@@ -31,7 +31,10 @@ func TestBuildGenerations(t *testing.T) {
 	} {
 		var all []segmentInfo
 		for i, text := range strings.Fields(segments) {
-			s := segmentInfo{firstRecordAt: longAgo.Add(time.Duration(i) * time.Second), startsBaseSnapshot: strings.Contains(text, "f"), completesBaseSnapshot: strings.Contains(text, "w")}
+			s := segmentInfo{
+				firstRecordAt:      longAgo.Add(time.Duration(i) * time.Second),
+				startsBaseSnapshot: strings.Contains(text, "f"), completesBaseSnapshot: strings.Contains(text, "w"),
+			}
 			s.id, s.parentID, s.lastRecordAt = uint64(text[0]-'0'), uint64(text[2]-'0'), s.firstRecordAt
 			if again, ok := parseSegmentFileName(s.fileName()); !ok || again != s {
 				t.Errorf("%s is read as %+v, want %+v", s.fileName(), again, s)
@@ -54,7 +57,8 @@ func TestBuildGenerations(t *testing.T) {
 
 // FuzzSegment adds a valid checksum to each input, so that it reaches all decoders.
 func FuzzSegment(f *testing.F) {
-	for _, file := range slices.Concat(goldenObjects(f, goldenArchives[legacyFormatVersion]), goldenObjects(f, goldenArchives[segmentFormatVersion])) {
+	for _, file := range slices.Concat(goldenObjects(f, goldenArchives[legacyFormatVersion]),
+		goldenObjects(f, goldenArchives[segmentFormatVersion])) {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			f.Fatal(err)

@@ -68,7 +68,8 @@ set, the IAM role of the pod's service account is used on Amazon EKS.`,
 		err = fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath())
 		return f.reportResult(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
 	})
-	c.AddCommand(f.newTakeBackupCommand(), f.newArchiverCommand(), f.newVerifyCommand(), f.newRestoreCommand(), f.newLoadCommand(), f.newUndoRestoreCommand(), f.newFinishRestoreCommand(), f.newDeleteCommand(), f.newListCommand())
+	c.AddCommand(f.newTakeBackupCommand(), f.newArchiverCommand(), f.newVerifyCommand(), f.newRestoreCommand(),
+		f.newLoadCommand(), f.newUndoRestoreCommand(), f.newFinishRestoreCommand(), f.newDeleteCommand(), f.newListCommand())
 	return c
 }
 
@@ -76,7 +77,8 @@ set, the IAM role of the pod's service account is used on Amazon EKS.`,
 
 func (f *backupFlags) registerCodecFlags(fs *pflag.FlagSet) {
 	f.codec.Compression = backup.CompressionZstd
-	fs.Var(serverflags.NewEnumValue(&f.codec.Compression, backup.CompressionZstd, backup.CompressionNone), "compression", "Compression: zstd or none.")
+	fs.Var(serverflags.NewEnumValue(&f.codec.Compression, backup.CompressionZstd, backup.CompressionNone),
+		"compression", "Compression: zstd or none.")
 	fs.StringVar(&f.codec.AgeRecipientsFile, "age-recipients-file", "", "File with the age recipients to encrypt to, one per line.")
 }
 
@@ -182,8 +184,9 @@ func (f *backupFlags) newTakeBackupCommand() *cobra.Command {
 	f.registerAgeIdentityFlag(c.Flags())
 	f.registerScratchDirFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
-	c.Flags().Var(serverflags.NewEnumValue(&verify, backup.VerifyByChecksum, backup.VerifyByRestoreTest), "verify", "Verify the backup after uploading it: checksum, "+
-		"or restore-test to also start a temporary member from it.")
+	c.Flags().Var(serverflags.NewEnumValue(&verify, backup.VerifyByChecksum, backup.VerifyByRestoreTest), "verify",
+		"Verify the backup after uploading it: checksum, "+
+			"or restore-test to also start a temporary member from it.")
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, _ *cobra.Command, args []string) (*backupResult, error) {
 		logger, err := logging.NewStderrLogger(f.logLevel)
 		if err != nil {
@@ -208,11 +211,13 @@ func (f *backupFlags) newVerifyCommand() *cobra.Command {
 	f.registerAgeIdentityFlag(c.Flags())
 	f.registerScratchDirFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
-	c.Flags().BoolVar(&o.RunRestoreTest, "restore-test", false, "Also start a temporary member from the backup and compare its contents with the manifest.")
+	c.Flags().BoolVar(&o.RunRestoreTest, "restore-test", false,
+		"Also start a temporary member from the backup and compare its contents with the manifest.")
 	c.Flags().BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
 	registerRecoveryTargetFlags(c.Flags(), &o.RecoveryTarget)
 	c.Flags().StringVar(&o.TargetKeyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
-	c.Flags().BoolVar(&o.OnlyTargetKeyspace, "only-keyspace", false, "Verify the recovery point only for --keyspace, which is all that load needs.")
+	c.Flags().BoolVar(&o.OnlyTargetKeyspace, "only-keyspace", false,
+		"Verify the recovery point only for --keyspace, which is all that load needs.")
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
@@ -275,8 +280,10 @@ func printBackups(out io.Writer, all []*backup.Manifest) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NAME\tCREATED\tCLUSTER\tREVISION\tKEYS\tSIZE\tSTORED\tENCRYPTION\tVERIFIED") // w.Flush below reports any write error
 	for _, m := range all {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", m.Name, m.CreatedAt.Format(time.RFC3339), m.ClusterID, m.Revision, m.KeyCount,
-			humanize.Bytes(uint64(m.SnapshotBytes)), humanize.Bytes(uint64(m.StoredBytes)), dashIfEmpty(m.Encryption), dashIfEmpty(m.VerificationMethod))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", m.Name, m.CreatedAt.Format(time.RFC3339), m.ClusterID,
+			m.Revision, m.KeyCount,
+			humanize.Bytes(uint64(m.SnapshotBytes)), humanize.Bytes(uint64(m.StoredBytes)), dashIfEmpty(m.Encryption),
+			dashIfEmpty(m.VerificationMethod))
 	}
 	return w.Flush()
 }

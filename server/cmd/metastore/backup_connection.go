@@ -11,13 +11,15 @@ import (
 
 func (f *backupFlags) registerDestinationFlags(fs *pflag.FlagSet, flag, description string) {
 	fs.StringVar(&f.location.URL, flag, "", description+": a directory or s3://BUCKET/PREFIX.")
-	fs.StringVar(&f.location.S3.Endpoint, "s3-endpoint", "", "URL of the S3-compatible object store (default $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon S3).")
+	fs.StringVar(&f.location.S3.Endpoint, "s3-endpoint", "",
+		"URL of the S3-compatible object store (default $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon S3).")
 	fs.StringVar(&f.location.S3.Region, "s3-region", "", "Region of the bucket (default: taken from the endpoint, from "+
 		"$AWS_REGION or $AWS_DEFAULT_REGION if the bucket accepts it, or detected).")
 	fs.StringVar(&f.location.S3.CAFile, "s3-ca-file", "", "CA bundle that verifies the object store's certificate.")
 	fs.StringVar(&f.location.S3.AddressingStyle, "s3-addressing-style", "auto", "Bucket addressing: path (HOST/BUCKET), virtual "+
 		"(BUCKET.HOST), or auto (virtual for Amazon, Google and Alibaba, otherwise path).")
-	fs.StringVar(&f.location.S3.SSE, "s3-sse", "", "Server-side encryption of uploaded objects: AES256 or aws:kms (default: the bucket's setting).")
+	fs.StringVar(&f.location.S3.SSE, "s3-sse", "",
+		"Server-side encryption of uploaded objects: AES256 or aws:kms (default: the bucket's setting).")
 	fs.StringVar(&f.location.S3.SSEKMSKeyID, "s3-sse-kms-key-id", "", "KMS key for --s3-sse=aws:kms (default: the object store's key).")
 }
 
@@ -68,8 +70,11 @@ func checkProxyEnvironment() error {
 		if !strings.Contains(value, "://") {
 			withScheme = "http://" + value
 		}
-		if u, err := url.Parse(withScheme); err != nil || u.Host == "" || u.Fragment != "" { // omit the value from the error: it may contain a password
-			return fmt.Errorf("%s is not valid: expected a URL such as http://proxy.example.org:3128, with special characters in the password percent-encoded", name)
+		// Omit the value from the error: it may contain a password.
+		if u, err := url.Parse(withScheme); err != nil || u.Host == "" || u.Fragment != "" {
+			return fmt.Errorf(
+				"%s is not valid: expected a URL such as http://proxy.example.org:3128, "+
+					"with special characters in the password percent-encoded", name)
 		}
 		if err := os.Setenv(name, value); err != nil {
 			return err

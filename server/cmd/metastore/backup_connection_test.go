@@ -49,8 +49,11 @@ func TestBackupProxyInPod(t *testing.T) {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path == "/sts":
-			fmt.Fprint(w, `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>`+
-				keys+`</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`)
+			fmt.Fprint(
+				w,
+				`<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>`+
+					keys+`</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`,
+			)
 		case r.URL.Path == "/backups/" && strings.Contains(r.Header.Get("Authorization"), "Credential=role/"):
 			listings.Add(1)
 			fmt.Fprint(w, "<ListBucketResult/>")
@@ -86,7 +89,8 @@ func TestBackupProxyInPod(t *testing.T) {
 		{"AWS_WEB_IDENTITY_TOKEN_FILE=" + token, "AWS_ROLE_ARN=arn:backups", "AWS_ENDPOINT_URL_STS=" + url + "/sts"},
 		{"AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=" + token, "AWS_CONTAINER_CREDENTIALS_FULL_URI=" + url + "/container"},
 	} {
-		run(role, "list", "--from=s3://backups", "--s3-region=us-east-1", "--s3-endpoint="+url, "--s3-addressing-style=path", "--s3-sse=aws:kms", "--s3-sse-kms-key-id=k")
+		run(role, "list", "--from=s3://backups", "--s3-region=us-east-1", "--s3-endpoint="+url,
+			"--s3-addressing-style=path", "--s3-sse=aws:kms", "--s3-sse-kms-key-id=k")
 		if listings.Swap(0) == 0 {
 			t.Errorf("with %s, no listing went through the proxy", role[0])
 		}

@@ -120,7 +120,9 @@ func takeWithLostMember(t *testing.T, size int, to ...string) {
 		}
 	}
 	c := newStallingProxy(t, follower.ClientAddr, int64(size/2), false)
-	args := []string{"take", "b", "--endpoints", "http://" + c.address + "," + endpointsOf(lead), "--verify=restore-test", "--scratch", t.TempDir()}
+	args := []string{
+		"take", "b", "--endpoints", "http://" + c.address + "," + endpointsOf(lead), "--verify=restore-test", "--scratch", t.TempDir(),
+	}
 	p := startBackup(t, append(args, to...)...)
 	p.waitFor(t, c.reached)
 	follower.Kill()
@@ -146,7 +148,8 @@ func TestSoakBackupOfCompactedMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newStallingProxy(t, m.ClientAddr, 2<<20, false)
-	p := startBackup(t, "take", "b", "--to", t.TempDir(), "--endpoints", "http://"+c.address, "--scratch", t.TempDir(), "--verify=restore-test")
+	p := startBackup(t, "take", "b", "--to", t.TempDir(), "--endpoints", "http://"+c.address, "--scratch", t.TempDir(),
+		"--verify=restore-test")
 	p.waitFor(t, c.reached)
 	if _, err := direct.Compact(member.ContextWithTimeout(t, 5*time.Second), 4); err != nil {
 		t.Fatal(err)
@@ -231,7 +234,8 @@ func TestSoakBackupRestoreKilled(t *testing.T) {
 func TestBackupWithTLSAndAuth(t *testing.T) {
 	dir := member.WriteCerts(t, "server")
 	m := member.New(t, "m0", config.EngineMemory)
-	m.StartWithArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+filepath.Join(dir, "server.pem"), "--key-file="+filepath.Join(dir, "server.key"),
+	m.StartWithArgs(append(m.Args(), "--bcrypt-cost=4", "--cert-file="+filepath.Join(dir, "server.pem"),
+		"--key-file="+filepath.Join(dir, "server.key"),
 		"--listen-client-urls=https://"+m.ClientAddr, "--advertise-client-urls=https://"+m.ClientAddr))
 	root := member.ConnectWithCert(t, dir, "server", m)
 	member.Eventually(t, 20*time.Second, func() error {
@@ -252,7 +256,8 @@ func TestBackupWithTLSAndAuth(t *testing.T) {
 	t.Setenv("METASTORE_PASSWORD", "top")
 	wantRefused(t, failure.Unreachable, "certificate", "take", "b", "--to", dest, "--endpoints", "https://"+m.ClientAddr, "--user=root")
 	wantRefused(t, failure.WrongCluster, "abc", append(args, "--user=root", "--cluster-id=abc")...)
-	if taken := mustBackup(t, append(args, "--user=root", "--verify=restore-test", "--scratch", t.TempDir())...).Manifest; taken.KeyCount != 1 {
+	if taken := mustBackup(t, append(args, "--user=root", "--verify=restore-test", "--scratch", t.TempDir())...).
+		Manifest; taken.KeyCount != 1 {
 		t.Errorf("the manifest is %+v", taken)
 	}
 }
@@ -266,7 +271,8 @@ func TestBackupAndEtcd(t *testing.T) {
 	file := save(t, etcd.client3)
 	members := member.NewCluster(t, config.EngineMemory, 2)
 	for _, m := range members {
-		done := mustBackup(t, restoreArgs(m, filepath.Base(file), filepath.Dir(file), "--etcd-snapshot", "--bump-revision=1000", "--mark-compacted")...)
+		done := mustBackup(t, restoreArgs(m, filepath.Base(file), filepath.Dir(file), "--etcd-snapshot",
+			"--bump-revision=1000", "--mark-compacted")...)
 		if done.Manifest != nil || done.Revision < 1000 {
 			t.Errorf("restore tells %+v", done)
 		}
@@ -280,7 +286,8 @@ func TestBackupAndEtcd(t *testing.T) {
 		m.WaitServing()
 		got, err := member.Connect(t, m).Get(member.ContextWithTimeout(t, 5*time.Second), "k", clientv3.WithPrefix())
 		if err != nil || len(got.Kvs) != len(want.Kvs) || got.Header.Revision != want.Header.Revision+1000 {
-			t.Fatalf("%s has %d keys at revision %d, etcd %d at %d: %v", m.Name, len(got.Kvs), got.Header.Revision, len(want.Kvs), want.Header.Revision, err)
+			t.Fatalf("%s has %d keys at revision %d, etcd %d at %d: %v", m.Name, len(got.Kvs), got.Header.Revision,
+				len(want.Kvs), want.Header.Revision, err)
 		}
 		for i := range want.Kvs {
 			if !bytes.Equal(got.Kvs[i].Value, want.Kvs[i].Value) || got.Kvs[i].ModRevision != want.Kvs[i].ModRevision {
@@ -295,7 +302,8 @@ func TestBackupAndEtcd(t *testing.T) {
 	if err != nil || h.Hash != taken.KVHash {
 		t.Errorf("etcd restored from the backup has the hash %v, want %d: %v", h, taken.KVHash, err)
 	}
-	ofEtcd := mustBackup(t, "take", "e", "--to", dest, "--endpoints", "http://"+etcd.client3.Endpoints()[0], "--verify=restore-test").Manifest
+	ofEtcd := mustBackup(t, "take", "e", "--to", dest, "--endpoints", "http://"+etcd.client3.Endpoints()[0],
+		"--verify=restore-test").Manifest
 	if ofEtcd.MetaStoreVersion != "" || ofEtcd.KVHash == 0 || ofEtcd.Revision != want.Header.Revision {
 		t.Errorf("the backup of etcd is %+v", ofEtcd)
 	}

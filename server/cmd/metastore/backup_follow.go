@@ -34,7 +34,8 @@ deletes data that has left the recovery window.`,
 	f.registerMemberFlags(fs)
 	f.registerCodecFlags(fs)
 	fs.DurationVar(&o.FlushInterval, "every", 10*time.Second, "Interval between uploads of new changes, from 1s to 20s.")
-	fs.DurationVar(&o.Retention, "keep", 48*time.Hour, "Length of the recovery window. Periods in which nothing was archived do not count toward it.")
+	fs.DurationVar(&o.Retention, "keep", 48*time.Hour,
+		"Length of the recovery window. Periods in which nothing was archived do not count toward it.")
 	fs.DurationVar(&o.BaseSnapshotInterval, "full-every", 24*time.Hour, "Interval between base snapshots.")
 	fs.StringVar(&listen, "listen", "", "Address on which to serve /status, /metrics and /livez, such as 127.0.0.1:2381.")
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {

@@ -124,7 +124,8 @@ func wantKeyspacesWritable(t *testing.T, members []*member.Member) {
 	t.Helper()
 	mustKeyspace(t, members[0], "create", "new")
 	for _, name := range []string{"tenant-a", "new"} {
-		if _, err := keyspaceClient(t, name, members[1]).Put(member.ContextWithTimeout(t, member.RequestTimeout), "later", name); err != nil {
+		if _, err := keyspaceClient(t, name, members[1]).
+			Put(member.ContextWithTimeout(t, member.RequestTimeout), "later", name); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -147,11 +148,13 @@ func TestSoakBackupWithoutQuorum(t *testing.T) {
 	mustKeyspace(t, members[0], "create", "tenant")
 	mustKeyspace(t, members[1], "get", "tenant")
 	members[0].Kill()
-	if m := mustBackup(t, "take", "last", "--to", t.TempDir(), "--endpoints", members[1].ClientURL()).Manifest; m.KeyspacesTar.KeyspaceCount != 1 {
+	if m := mustBackup(t, "take", "last", "--to", t.TempDir(), "--endpoints", members[1].ClientURL()).
+		Manifest; m.KeyspacesTar.KeyspaceCount != 1 {
 		t.Errorf("the manifest is %+v", m)
 	}
 	keyspaces := metastorepb.NewKeyspacesClient(member.Connect(t, members[1]).ActiveConnection())
-	export, err := keyspaces.Export(member.ContextWithTimeout(t, member.RequestTimeout), &metastorepb.KeyspaceExportRequest{Name: "tenant", Linearizable: true})
+	export, err := keyspaces.Export(member.ContextWithTimeout(t, member.RequestTimeout),
+		&metastorepb.KeyspaceExportRequest{Name: "tenant", Linearizable: true})
 	if err == nil {
 		_, err = export.Recv()
 	}
@@ -172,7 +175,8 @@ func TestSoakLargeCABundlesAreListedAndBackedUp(t *testing.T) {
 	m := member.StartCluster(t, "memory", 1, keyspaceFlag)[0]
 	keyspaces := metastorepb.NewKeyspacesClient(member.Connect(t, m).ActiveConnection())
 	for i := range count {
-		if _, err := keyspaces.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: fmt.Sprint("tenant-", i), Settings: settings}); err != nil {
+		if _, err := keyspaces.Create(t.Context(),
+			&metastorepb.KeyspaceCreateRequest{Name: fmt.Sprint("tenant-", i), Settings: settings}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -181,7 +185,8 @@ func TestSoakLargeCABundlesAreListedAndBackedUp(t *testing.T) {
 	mustBackup(t, restoreArgs(restored, "all", dest)...)
 	restored.Start()
 	restored.WaitServing()
-	if got := strings.Count(mustKeyspace(t, restored, "list", "--json"), base64.StdEncoding.EncodeToString(settings.ClientCa)); got != count {
+	if got := strings.Count(mustKeyspace(t, restored, "list", "--json"),
+		base64.StdEncoding.EncodeToString(settings.ClientCa)); got != count {
 		t.Errorf("%d of %d restored keyspaces have their bundle", got, count)
 	}
 }

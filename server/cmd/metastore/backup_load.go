@@ -23,7 +23,8 @@ backup is verified first, and the keyspace is unchanged until the new contents a
 	f.registerMemberFlags(c.Flags())
 	f.registerScratchDirFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
-	c.Flags().StringVar(&o.SourceKeyspace, "keyspace", "", "Keyspace to read from a backup that has several (default: the first DNS label of the endpoint).")
+	c.Flags().StringVar(&o.SourceKeyspace, "keyspace", "",
+		"Keyspace to read from a backup that has several (default: the first DNS label of the endpoint).")
 	c.Flags().BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
 	registerRecoveryTargetFlags(c.Flags(), &o.RecoveryTarget)
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
@@ -33,7 +34,8 @@ backup is verified first, and the keyspace is unchanged until the new contents a
 		if err := lowerCPUPriorityFunc(); err != nil {
 			o.Logger.Debug("failed to lower the CPU priority", "error", err)
 		}
-		o.BackupName, o.Source, o.Codec, o.Connection, o.ScratchDir, o.ExpectedClusterID = args[0], f.location, f.codec, f.connection, f.scratchDir, f.clusterID
+		o.BackupName, o.Source, o.Codec, o.Connection, o.ScratchDir, o.ExpectedClusterID =
+			args[0], f.location, f.codec, f.connection, f.scratchDir, f.clusterID
 		done, err := backup.LoadIntoKeyspace(ctx, o)
 		if err != nil {
 			return nil, err

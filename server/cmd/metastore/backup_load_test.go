@@ -83,7 +83,8 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	wantRefused(t, failure.NotFound, "use --keyspace to select one of: default, 127", load("all", "--keyspace=other")...)
 	wantRefused(t, failure.NotFound, `backup "none" not found`, load("none")...)
 	wantRefused(t, failure.InvalidArgument, "--etcd-snapshot", load("k.db", "--etcd-snapshot", "--keyspace=a")...)
-	wantRefused(t, failure.InvalidArgument, "this endpoint serves the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
+	wantRefused(t, failure.InvalidArgument, "this endpoint serves the default keyspace", "load", "all", "--from", dest,
+		"--endpoints", admin, "--keyspace="+atAddress)
 	archives, err := filepath.Glob(filepath.Join(dest, "all", "*.zst"))
 	if err != nil || len(archives) != 2 {
 		t.Fatal(archives, err)
@@ -172,7 +173,8 @@ func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	m, own, admin := startWithAddress(t, member.StorageEngines()[0])
 	c := member.Connect(t, m)
 	for i := range 16 {
-		if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), fmt.Sprint("large ", i), string(make([]byte, 1<<20))); err != nil {
+		if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), fmt.Sprint("large ", i),
+			string(make([]byte, 1<<20))); err != nil {
 			t.Fatal(err)
 		}
 	}

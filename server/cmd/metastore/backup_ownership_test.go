@@ -14,7 +14,8 @@ func TestBackupKeepsUserObjectsInS3(t *testing.T) {
 	at, m := s.args(s.address), startSingleMember(t)
 	keys := []string{"etcd/snapshot.db", "etcd/snapshot.db.2025-12-01", "etcd/snapshot.db.zst"}
 	for _, key := range keys {
-		if _, err := s.client.PutObject(t.Context(), "backups", key, strings.NewReader(key), int64(len(key)), minio.PutObjectOptions{}); err != nil {
+		if _, err := s.client.PutObject(t.Context(), "backups", key, strings.NewReader(key), int64(len(key)),
+			minio.PutObjectOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}

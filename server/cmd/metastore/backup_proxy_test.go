@@ -13,7 +13,8 @@ func TestProxyVariables(t *testing.T) {
 	} {
 		t.Setenv("HTTPS_PROXY", value)
 		err := checkProxyEnvironment()
-		if ok != (err == nil) || ok && os.Getenv("HTTPS_PROXY") != strings.TrimSpace(value) || !ok && strings.Contains(err.Error(), "127.0.0.1") {
+		if ok != (err == nil) || ok && os.Getenv("HTTPS_PROXY") != strings.TrimSpace(value) ||
+			!ok && strings.Contains(err.Error(), "127.0.0.1") {
 			t.Errorf("%q becomes %q: %v", value, os.Getenv("HTTPS_PROXY"), err)
 		}
 	}

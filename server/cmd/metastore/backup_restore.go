@@ -29,7 +29,8 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 	f.registerAgeIdentityFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
 	fs := c.Flags()
-	fs.StringVar(&m.DataDir, "data-dir", "", "Data directory to create. Its parent directory needs free space for up to twice the size of the data.")
+	fs.StringVar(&m.DataDir, "data-dir", "",
+		"Data directory to create. Its parent directory needs free space for up to twice the size of the data.")
 	fs.StringVar(&m.Name, "name", m.Name, "Human-readable name for this member.")
 	serverflags.RegisterStorageEngineFlag(fs, &m.StorageEngine)
 	fs.StringVar(&m.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs (default: only this member).")
@@ -41,8 +42,9 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 	fs.StringVar(&o.RestoreID, "once", "", "ID of this restore, chosen by you. With an ID, an existing data directory is replaced and "+
 		"kept for undo, and repeating the restore with the same arguments is safe.")
 	fs.BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
-	fs.Uint32Var((*uint32)(&o.MaxFeatureLevel), maxFeatureLevelFlag, 0, "Maximum feature level of the new cluster, so that it can be rolled "+
-		"back to an older version. Can also be set with "+maxFeatureLevelEnvVar+".")
+	fs.Uint32Var((*uint32)(&o.MaxFeatureLevel), maxFeatureLevelFlag, 0,
+		"Maximum feature level of the new cluster, so that it can be rolled "+
+			"back to an older version. Can also be set with "+maxFeatureLevelEnvVar+".")
 	registerRecoveryTargetFlags(fs, &o.RecoveryTarget)
 	fs.StringVar(&o.TargetRevisionKeyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
@@ -89,10 +91,14 @@ func (f *backupFlags) newPostRestoreCommand(c *cobra.Command, work func(dir, onc
 }
 
 func (f *backupFlags) newUndoRestoreCommand() *cobra.Command {
-	return f.newPostRestoreCommand(&cobra.Command{Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back"}, backup.UndoRestore)
+	return f.newPostRestoreCommand(&cobra.Command{
+		Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back",
+	}, backup.UndoRestore)
 }
 
 func (f *backupFlags) newFinishRestoreCommand() *cobra.Command {
-	return f.newPostRestoreCommand(&cobra.Command{Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept"},
+	return f.newPostRestoreCommand(&cobra.Command{
+		Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept",
+	},
 		backup.FinishRestore)
 }

@@ -109,7 +109,8 @@ func TestBackupS3Interrupted(t *testing.T) {
 	m := startSingleMember(t)
 	fillRandom(t, member.Connect(t, m), partsOfUpload)
 	take := func(address, name string) []string {
-		return append([]string{"take", name, "--to", "s3://backups", "--endpoints", endpointsOf(m), "--compression=none"}, s.args(address)...)
+		return append([]string{"take", name, "--to", "s3://backups", "--endpoints", endpointsOf(m), "--compression=none"},
+			s.args(address)...)
 	}
 	c := newStallingProxy(t, s.address, 10<<20, true)
 	scratch := t.TempDir()
@@ -133,7 +134,8 @@ func TestBackupS3Interrupted(t *testing.T) {
 	p.waitFor(t, c.reached)
 	s.kill()
 	c.release()
-	if r, code := p.result(t); code != exit.Failure || r.FailureReason != failure.Unreachable || !strings.Contains(r.Message, "lost/snapshot.db") {
+	if r, code := p.result(t); code != exit.Failure || r.FailureReason != failure.Unreachable ||
+		!strings.Contains(r.Message, "lost/snapshot.db") {
 		t.Errorf("a backup whose storage is gone ends with %d, %+v", code, r)
 	}
 }

@@ -30,7 +30,8 @@ func backupCommand(t *testing.T, args ...string) (backupResult, int) {
 	if err := json.Unmarshal(b, &r); err != nil || len(b) > maxResultFileBytes {
 		t.Fatalf("backup %q: result of %d bytes: %v\n%s", args, len(b), err, b)
 	}
-	if r.Succeeded != (code == 0) || r.Succeeded != (r.Message == "") || !r.Succeeded && !strings.Contains(errs, r.Message[:min(len(r.Message), 100)]) {
+	if r.Succeeded != (code == 0) || r.Succeeded != (r.Message == "") ||
+		!r.Succeeded && !strings.Contains(errs, r.Message[:min(len(r.Message), 100)]) {
 		t.Fatalf("backup %q ends with %d, says %q, and its result is %s", args, code, errs, b)
 	}
 	return r, code
@@ -72,7 +73,8 @@ func endpointsOf(members ...*member.Member) string {
 func restoreArgs(m *member.Member, name, from string, more ...string) []string {
 	return append([]string{
 		"restore", name, "--from", from, "--data-dir", m.Dir, "--name", m.Name, "--storage-engine", m.Engine,
-		"--initial-cluster", m.InitialCluster, "--initial-advertise-peer-urls", "http://" + m.PeerAddr, "--initial-cluster-token", "restored",
+		"--initial-cluster", m.InitialCluster, "--initial-advertise-peer-urls", "http://" + m.PeerAddr,
+		"--initial-cluster-token", "restored",
 	}, more...)
 }
 
@@ -85,7 +87,8 @@ func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 		t.Fatal(err)
 	}
 	for i := range keys {
-		if _, err := c.Put(ctx, fmt.Sprintf("k%05d", i%(keys*3/4+1)), strings.Repeat(fmt.Sprint(i), 20), clientv3.WithLease(lease.ID)); err != nil {
+		if _, err := c.Put(ctx, fmt.Sprintf("k%05d", i%(keys*3/4+1)), strings.Repeat(fmt.Sprint(i), 20),
+			clientv3.WithLease(lease.ID)); err != nil {
 			t.Fatal(err)
 		}
 		if i == keys/2 {
@@ -111,7 +114,8 @@ func wantMatchesManifest(t *testing.T, m *member.Member, want *backup.Manifest) 
 	if err != nil || h.Hash != want.KVHash || max(h.CompactRevision, 0) != want.CompactRevision {
 		t.Errorf("%s has the hash %v, want %d of %d: %v", m.Name, h, want.KVHash, want.CompactRevision, err)
 	}
-	r, err := c.Get(member.ContextWithTimeout(t, 5*time.Second), "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(want.Revision))
+	r, err := c.Get(member.ContextWithTimeout(t, 5*time.Second), "\x00", clientv3.WithFromKey(),
+		clientv3.WithCountOnly(), clientv3.WithRev(want.Revision))
 	if err != nil || r.Count != want.KeyCount {
 		t.Errorf("%s has the keys %v, want %d: %v", m.Name, r, want.KeyCount, err)
 	}
@@ -125,14 +129,17 @@ func TestBackupRestoresCluster(t *testing.T) {
 		members := member.StartCluster(t, engine, 3)
 		fillHistory(t, member.Connect(t, members...), 20)
 		dest, scratch := t.TempDir(), t.TempDir()
-		lead, err := member.Connect(t, member.Leader(t, members)).Status(member.ContextWithTimeout(t, 5*time.Second), member.Leader(t, members).ClientAddr)
+		lead, err := member.Connect(t, member.Leader(t, members)).
+			Status(member.ContextWithTimeout(t, 5*time.Second), member.Leader(t, members).ClientAddr)
 		if err != nil {
 			t.Fatal(err)
 		}
 		m := mustBackup(t, "take", "ns/c/b1", "--to", dest, "--endpoints", endpointsOf(members...), "--verify=restore-test",
 			"--scratch", scratch, "--cluster-id", fmt.Sprintf("%x", lead.Header.ClusterId)).Manifest
-		if m.VerificationMethod != "restore-test" || m.ClusterID != fmt.Sprintf("%x", lead.Header.ClusterId) || m.MetaStoreVersion == "" || m.EtcdVersion != lead.Version ||
-			m.KeyCount == 0 || m.KVHash == 0 || m.CompactRevision == 0 || m.RaftIndex == 0 || m.RaftTerm == 0 || m.StoredBytes >= m.SnapshotBytes {
+		if m.VerificationMethod != "restore-test" || m.ClusterID != fmt.Sprintf("%x", lead.Header.ClusterId) ||
+			m.MetaStoreVersion == "" || m.EtcdVersion != lead.Version ||
+			m.KeyCount == 0 || m.KVHash == 0 || m.CompactRevision == 0 || m.RaftIndex == 0 || m.RaftTerm == 0 ||
+			m.StoredBytes >= m.SnapshotBytes {
 			t.Errorf("the manifest is %+v", m)
 		}
 		if m.MemberID == fmt.Sprintf("%x", lead.Header.MemberId) {

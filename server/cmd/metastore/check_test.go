@@ -65,7 +65,8 @@ func TestSoakCheckAfterKill(t *testing.T) {
 		}
 		member.Eventually(t, 2*time.Minute, func() error {
 			for _, m := range members[:2] {
-				if strings.Contains(member.HTTPGet(t, "http://"+m.ClientAddr+"/metrics"), "\netcd_debugging_snap_save_total_duration_seconds_count 0\n") {
+				if strings.Contains(member.HTTPGet(t, "http://"+m.ClientAddr+"/metrics"),
+					"\netcd_debugging_snap_save_total_duration_seconds_count 0\n") {
 					return fmt.Errorf("%s has flushed nothing", m.Name)
 				}
 			}
@@ -130,10 +131,13 @@ func TestCheckPrints(t *testing.T) {
 			t.Errorf("%q is not in:\n%s", want, out)
 		}
 	}
-	if _, _, errOut := runCheck(t, "--no-such-flag", m.Dir); !strings.Contains(errOut, "see metastore check --help for the available flags") {
+	if _, _, errOut := runCheck(t, "--no-such-flag", m.Dir); !strings.Contains(errOut,
+		"see metastore check --help for the available flags") {
 		t.Errorf("an unknown flag: %s", errOut)
 	}
-	for _, args := range [][]string{{}, {m.Dir, m.Dir}, {"--no-such-flag", m.Dir}, {m.Dir + "/missing"}, {m.Dir + "/MARKER"}, {"--rev=7", m.Dir}, {"--rev=-1", m.Dir}} {
+	for _, args := range [][]string{
+		{}, {m.Dir, m.Dir}, {"--no-such-flag", m.Dir}, {m.Dir + "/missing"}, {m.Dir + "/MARKER"}, {"--rev=7", m.Dir}, {"--rev=-1", m.Dir},
+	} {
 		code, out, errOut := runCheck(t, args...)
 		if code != exit.InvalidUsage || out != "" || strings.Count(errOut, "\n") != 1 {
 			t.Errorf("check %q: code %d, prints %q, tells %q", args, code, out, errOut)

@@ -131,7 +131,8 @@ func readPassword(in io.Reader, user string) (string, error) {
 // withClient calls do with a connected client. The context is canceled on SIGINT, on SIGTERM, and after the
 // timeout, unless the timeout is 0.
 func (c *connectionFlags) withClient(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) (err error) {
-	config, err := c.clientConfig(cmd.InOrStdin()) // read the configuration before installing the signal handler, so that Ctrl-C can interrupt a password prompt
+	// Read the configuration before installing the signal handler, so that Ctrl-C can interrupt a password prompt.
+	config, err := c.clientConfig(cmd.InOrStdin())
 	if err != nil {
 		return err
 	}

@@ -20,8 +20,10 @@ func TestReadPassword(t *testing.T) {
 		in := strings.NewReader(c.in)
 		password, err := readPassword(in, c.user)
 		rest, _ := io.ReadAll(in)
-		if password != c.password || string(rest) != c.rest || (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
-			t.Errorf("user %q, input %.20q: got %q, %v, and %q is left; want %q, %q, and %q", c.user, c.in, password, err, rest, c.password, c.err, c.rest)
+		if password != c.password || string(rest) != c.rest || (err == nil) != (c.err == "") ||
+			err != nil && !strings.Contains(err.Error(), c.err) {
+			t.Errorf("user %q, input %.20q: got %q, %v, and %q is left; want %q, %q, and %q", c.user, c.in, password,
+				err, rest, c.password, c.err, c.rest)
 		}
 	}
 }

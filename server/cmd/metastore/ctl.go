@@ -39,7 +39,8 @@ func newCtlCommand() *cobra.Command {
 			return root.Execute()
 		},
 	}
-	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRootCommand(localMemberConnection{}).Help() }) // Help only prints text, so its error does not matter
+	// Help only prints text, so its error does not matter.
+	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRootCommand(localMemberConnection{}).Help() })
 	return ctl
 }
 
@@ -125,7 +126,8 @@ func registerEtcdctlFlags(fs *pflag.FlagSet, local localMemberConnection) {
 	fs.Int("max-recv-bytes", 0, "client-side response receive limit in bytes (if 0, it defaults to \"math.MaxInt32\")")
 	fs.Bool("insecure-transport", true, "disable transport security for client connections")
 	fs.Bool("insecure-discovery", true, "accept insecure SRV records describing cluster endpoints")
-	fs.Bool("insecure-skip-tls-verify", false, "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)")
+	fs.Bool("insecure-skip-tls-verify", false,
+		"skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)")
 	fs.String("cert", local.certFile, "identify secure client using this TLS certificate file")
 	fs.String("key", local.keyFile, "identify secure client using this TLS key file")
 	fs.String("cacert", local.caCertFile, "verify certificates of TLS-enabled secure servers using this CA bundle")

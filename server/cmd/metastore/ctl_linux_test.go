@@ -22,7 +22,8 @@ func startPod(t *testing.T, settings string) (*member.Member, ctl) {
 	m.ClientAddr = "localhost:" + port
 	file := filepath.Join(t.TempDir(), "store-0.yaml")
 	all := fmt.Sprintf("name: store-0\ndata-dir: %s\nstorage-engine: memory\nbcrypt-cost: 4\n"+
-		"listen-peer-urls: http://%s\ninitial-advertise-peer-urls: http://%[2]s\ninitial-cluster: store-0=http://%[2]s\n", m.Dir, m.PeerAddr) +
+		"listen-peer-urls: http://%s\ninitial-advertise-peer-urls: http://%[2]s\ninitial-cluster: store-0=http://%[2]s\n",
+		m.Dir, m.PeerAddr) +
 		strings.ReplaceAll(settings, "PORT", port)
 	if err := os.WriteFile(file, []byte(all), 0o600); err != nil {
 		t.Fatal(err)
@@ -44,7 +45,8 @@ func TestCtlInAContainer(t *testing.T) {
 	dir := member.WriteCerts(t, "store-client-tls", "root")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	_, c := startPod(t, "listen-client-urls: https://0.0.0.0:PORT\nadvertise-client-urls: https://store-0.store-peers.default.svc:PORT\n"+
-		"client-cert-auth: true\ntrusted-ca-file: "+file("ca.pem")+"\ncert-file: "+file("store-client-tls.pem")+"\nkey-file: "+file("store-client-tls.key")+"\n")
+		"client-cert-auth: true\ntrusted-ca-file: "+file("ca.pem")+"\ncert-file: "+file("store-client-tls.pem")+
+		"\nkey-file: "+file("store-client-tls.key")+"\n")
 	c.want("OK", "put", "a", "1")
 	for _, step := range []string{"user add root:top", "user grant-role root root", "auth enable"} {
 		c.run(strings.Fields(step)...)

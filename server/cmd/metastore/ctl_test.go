@@ -65,16 +65,19 @@ func TestCtlWithACertificateForServers(t *testing.T) {
 	dir := member.WriteCerts(t, member.ServerOnlyCertName)
 	config := config.Default()
 	config.ListenClientURLs = []url.URL{{Scheme: "https", Host: "0.0.0.0:1"}}
-	config.ClientTLS.CertFile, config.ClientTLS.KeyFile = filepath.Join(dir, member.ServerOnlyCertName+".pem"), filepath.Join(dir, member.ServerOnlyCertName+".key")
+	config.ClientTLS.CertFile, config.ClientTLS.KeyFile =
+		filepath.Join(dir, member.ServerOnlyCertName+".pem"), filepath.Join(dir, member.ServerOnlyCertName+".key")
 	if got, err := localConnectionFromConfig(&config); err != nil || got.clientCertWarning != "" {
 		t.Errorf("no client has to show a certificate: got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertAuth = true
-	if got, err := localConnectionFromConfig(&config); err != nil || !strings.Contains(got.clientCertWarning, "specify another with --cert and --key") {
+	if got, err := localConnectionFromConfig(&config); err != nil ||
+		!strings.Contains(got.clientCertWarning, "specify another with --cert and --key") {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertFile, config.ClientTLS.ClientKeyFile = "client.pem", "client.key"
-	if got, err := localConnectionFromConfig(&config); err != nil || got.clientCertWarning != "" || got.certFile != "client.pem" || got.keyFile != "client.key" {
+	if got, err := localConnectionFromConfig(&config); err != nil || got.clientCertWarning != "" ||
+		got.certFile != "client.pem" || got.keyFile != "client.key" {
 		t.Errorf("with a certificate for clients: got %+v, %v", got, err)
 	}
 }
@@ -133,7 +136,8 @@ func TestCtlHasAllOfEtcdctl(t *testing.T) {
 	_, commands, _ := strings.Cut(run(asEtcdctl, "--help"), "Key-value commands")
 	for _, line := range strings.Split(commands, "\n") {
 		// The completion command is omitted, because its script would be for a binary called ctl.
-		if strings.HasPrefix(line, "  ") && !strings.HasPrefix(line, "  completion") && !strings.Contains(got, "\n  "+strings.Fields(line)[0]+" ") {
+		if strings.HasPrefix(line, "  ") && !strings.HasPrefix(line, "  completion") &&
+			!strings.Contains(got, "\n  "+strings.Fields(line)[0]+" ") {
 			t.Errorf("there is no %s", line)
 		}
 	}

@@ -73,7 +73,8 @@ func serveDashboard(cmd *cobra.Command, c *connectionFlags, address string, host
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // Serve below returns any error that matters
 	fmt.Fprintf(cmd.OutOrStdout(), "The dashboard is at http://%s/. Press Ctrl-C to stop.\n", l.Addr())
 	if !l.Addr().(*net.TCPAddr).IP.IsLoopback() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "Warning: anyone who can reach this address can see the names and sizes of all members and keyspaces.")
+		fmt.Fprintln(cmd.ErrOrStderr(),
+			"Warning: anyone who can reach this address can see the names and sizes of all members and keyspaces.")
 	}
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err

@@ -72,13 +72,28 @@ func TestFilesOfAnotherUser(t *testing.T) {
 	}{
 		{"snapshot restore", ofFile, []string{"snapshot", "restore", file, made}},
 		{"snapshot status", ofFile, []string{"snapshot", "status", file}},
-		{"backup of a folder", ofFile, []string{"backup", "restore", "file", "--etcd-snapshot", "--from=" + dir, "--data-dir=" + own + "/made"}},
+		{
+			"backup of a folder", ofFile,
+			[]string{"backup", "restore", "file", "--etcd-snapshot", "--from=" + dir, "--data-dir=" + own + "/made"},
+		},
 		{"restore into a directory", ofDir, []string{"backup", "restore", "file", "--etcd-snapshot", "--from=" + dir, made}},
 		{"backup into a folder", ofDir, []string{"backup", "take", "name", "--to=" + dir, "--endpoints=http://127.0.0.1:1"}},
 		{"age identities", ofFile, []string{"backup", "verify", "name", "--from=" + dir, "--age-identity-file=" + file}},
 		{"config file", ofFile, []string{"--config-file=" + file}},
-		{"certificate", ofFile, []string{"--listen-client-urls=https://127.0.0.1:0", "--advertise-client-urls=https://127.0.0.1:1", "--cert-file=" + file, "--key-file=" + file, made}},
-		{"data dir", ofDir, []string{"--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:1", "--listen-peer-urls=http://127.0.0.1:0", made}},
+		{
+			"certificate", ofFile,
+			[]string{
+				"--listen-client-urls=https://127.0.0.1:0", "--advertise-client-urls=https://127.0.0.1:1",
+				"--cert-file=" + file, "--key-file=" + file, made,
+			},
+		},
+		{
+			"data dir", ofDir,
+			[]string{
+				"--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:1",
+				"--listen-peer-urls=http://127.0.0.1:0", made,
+			},
+		},
 		{"check", ofClosed, []string{"check", closed}},
 		{"snapshot in a closed folder", ofClosed, []string{"snapshot", "status", closed + "/snapshot.db"}},
 	} {

@@ -73,7 +73,9 @@ func answerDNS(question []byte, service string, members []*member.Member) []byte
 		case q.Type == dnsmessage.TypeSRV && q.Name.String() == service:
 			_, port, _ := net.SplitHostPort(each.PeerAddr)
 			n, _ := strconv.ParseUint(port, 10, 16)
-			m.Answers = append(m.Answers, dnsmessage.Resource{Header: head, Body: &dnsmessage.SRVResource{Port: uint16(n), Target: dnsmessage.MustNewName(host)}})
+			m.Answers = append(m.Answers, dnsmessage.Resource{
+				Header: head, Body: &dnsmessage.SRVResource{Port: uint16(n), Target: dnsmessage.MustNewName(host)},
+			})
 		case q.Type == dnsmessage.TypeA && q.Name.String() == host:
 			m.Answers = append(m.Answers, dnsmessage.Resource{Header: head, Body: &dnsmessage.AResource{A: [4]byte{127, 0, 0, 1}}})
 		}
@@ -130,12 +132,14 @@ func TestDiscoverBySRV(t *testing.T) {
 	members[2].WaitServing()
 
 	startWithoutInitialCluster(stranger, "--discovery-srv=test", "--discovery-srv-name=blue")
-	if code := stranger.WaitForExitCode(20 * time.Second); code == 0 || !strings.Contains(stranger.Output.String(), `cannot find local etcd member \"stranger\" in SRV records`) &&
-		!strings.Contains(stranger.Output.String(), `cannot find local etcd member "stranger" in SRV records`) {
+	if code := stranger.WaitForExitCode(20 * time.Second); code == 0 ||
+		!strings.Contains(stranger.Output.String(), `cannot find local etcd member \"stranger\" in SRV records`) &&
+			!strings.Contains(stranger.Output.String(), `cannot find local etcd member "stranger" in SRV records`) {
 		t.Errorf("a stranger ends with %d:\n%s", code, stranger.Output)
 	}
 	startWithoutInitialCluster(lost, "--discovery-srv=elsewhere")
-	if code := lost.WaitForExitCode(20 * time.Second); code == 0 || !strings.Contains(lost.Output.String(), "error querying DNS SRV records for _etcd-server") {
+	if code := lost.WaitForExitCode(20 * time.Second); code == 0 ||
+		!strings.Contains(lost.Output.String(), "error querying DNS SRV records for _etcd-server") {
 		t.Errorf("without records a member ends with %d:\n%s", code, lost.Output)
 	}
 }
@@ -150,7 +154,8 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 	members[0].Start()
 	members[0].WaitServing()
 	member.AddLearner(t, member.Connect(t, members[0]), joiner)
-	startWithoutInitialCluster(joiner, "--discovery-srv=test", "--listen-peer-urls=http://"+freeport.On("127.0.0.1")) // the wrong peer address keeps it from receiving state
+	// The wrong peer address keeps it from receiving state.
+	startWithoutInitialCluster(joiner, "--discovery-srv=test", "--listen-peer-urls=http://"+freeport.On("127.0.0.1"))
 	member.Eventually(t, 20*time.Second, func() error {
 		marker, err := os.ReadFile(filepath.Join(joiner.Dir, "MARKER"))
 		if err == nil && !strings.Contains(string(marker), `"starts":1`) {
@@ -190,7 +195,8 @@ func TestDiscoverByToken(t *testing.T) {
 	discovery := []string{"--discovery-token=tok", "--discovery-endpoints=http://" + registry[0].ClientAddr}
 	early := member.New(t, "early", member.StorageEngines()[0])
 	startWithoutInitialCluster(early, discovery...)
-	if code := early.WaitForExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(early.Output.String(), "discovery: size key not found") {
+	if code := early.WaitForExitCode(20 * time.Second); code != exit.Failure ||
+		!strings.Contains(early.Output.String(), "discovery: size key not found") {
 		t.Errorf("without a size a member ends with %d:\n%s", code, early.Output)
 	}
 	if _, err := c.Put(ctx, "/_etcd/registry/tok/_config/size", "3"); err != nil {
@@ -203,7 +209,8 @@ func TestDiscoverByToken(t *testing.T) {
 	wantMembers(t, members, 3)
 	late := member.New(t, "late", member.StorageEngines()[0])
 	startWithoutInitialCluster(late, discovery...)
-	if code := late.WaitForExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(late.Output.String(), "discovery: cluster is full") {
+	if code := late.WaitForExitCode(20 * time.Second); code != exit.Failure ||
+		!strings.Contains(late.Output.String(), "discovery: cluster is full") {
 		t.Errorf("a fourth member ends with %d:\n%s", code, late.Output)
 	}
 	// After bootstrapping, a member no longer needs the discovery cluster.
@@ -217,7 +224,8 @@ func TestDiscoverByToken(t *testing.T) {
 func TestDiscoveryEndsWithASignal(t *testing.T) {
 	t.Parallel()
 	registry := member.StartCluster(t, member.StorageEngines()[0], 1)
-	if _, err := member.Connect(t, registry...).Put(member.ContextWithTimeout(t, time.Minute), "/_etcd/registry/tok/_config/size", "2"); err != nil {
+	if _, err := member.Connect(t, registry...).
+		Put(member.ContextWithTimeout(t, time.Minute), "/_etcd/registry/tok/_config/size", "2"); err != nil {
 		t.Fatal(err)
 	}
 	m := member.New(t, "alone", member.StorageEngines()[0])

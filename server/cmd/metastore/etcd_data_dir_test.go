@@ -49,7 +49,8 @@ func TestDataDirOfEtcd(t *testing.T) {
 	}
 	m.Dir = fresh
 	args := append([]string{"snapshot", "restore"}, strings.Fields(strings.Replace(advice, "NEW", fresh, 1))...)
-	_, errs, code := command(t, append(args, "--storage-engine="+m.Engine, "--initial-cluster="+m.InitialCluster, "--initial-advertise-peer-urls=http://"+m.PeerAddr)...)
+	_, errs, code := command(t, append(args, "--storage-engine="+m.Engine, "--initial-cluster="+m.InitialCluster,
+		"--initial-advertise-peer-urls=http://"+m.PeerAddr)...)
 	if code != 0 {
 		t.Fatalf("%q ends with %d: %s", args, code, errs)
 	}
@@ -68,7 +69,8 @@ func TestTakeOverAfterCrashOfEtcd(t *testing.T) {
 	dir, peer := filepath.Join(t.TempDir(), "etcd"), freeport.On("127.0.0.1")
 	db := filepath.Join(dir, "member", "snap", "db")
 	takeOver := func() (string, int) {
-		_, errs, code := command(t, "snapshot", "restore", db, "--skip-hash-check", "--storage-engine=memory", "--data-dir="+filepath.Join(t.TempDir(), "new"))
+		_, errs, code := command(t, "snapshot", "restore", db, "--skip-hash-check", "--storage-engine=memory",
+			"--data-dir="+filepath.Join(t.TempDir(), "new"))
 		return errs, code
 	}
 	startEtcd(t, dir, peer).stop()

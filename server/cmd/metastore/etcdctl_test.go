@@ -149,13 +149,15 @@ func (c ctl) maintenance(members []*member.Member) {
 	c.t.Helper()
 	rev := c.revision()
 	c.want("compacted revision "+rev, "compact", rev)
-	if out, err := c.command("get", "ab", "--rev=2").CombinedOutput(); err == nil || !strings.Contains(string(out), "etcdserver: mvcc: required revision has been compacted") {
+	if out, err := c.command("get", "ab", "--rev=2").CombinedOutput(); err == nil ||
+		!strings.Contains(string(out), "etcdserver: mvcc: required revision has been compacted") {
 		c.t.Errorf("a compacted revision: %v\n%s", err, out)
 	}
 	if got := c.run("endpoint", "status", "-w", "json"); strings.Count(got, `"version":"3.7.3"`) != len(members) {
 		c.t.Errorf("status prints %s", got)
 	}
-	if out, err := c.command("endpoint", "health").CombinedOutput(); err != nil || strings.Count(string(out), "is healthy") != len(members) {
+	if out, err := c.command("endpoint", "health").CombinedOutput(); err != nil ||
+		strings.Count(string(out), "is healthy") != len(members) {
 		c.t.Errorf("health: %v\n%s", err, out)
 	}
 	c.want("", "alarm", "list")

@@ -193,7 +193,8 @@ func useThroughAll(t *testing.T, members []*member.Member, name string) (awaitEx
 				events = append(events, fmt.Sprintf("%s %s", e.Type, e.Kv.Key))
 			}
 		}
-		if got := strings.Join(events, ", "); got != "PUT from-m0, PUT from-m1, PUT from-m2, DELETE from-m0, DELETE from-m1, DELETE from-m2" {
+		if got := strings.Join(events,
+			", "); got != "PUT from-m0, PUT from-m1, PUT from-m2, DELETE from-m0, DELETE from-m1, DELETE from-m2" {
 			t.Errorf("%s has the events %s", name, got)
 		}
 	}

@@ -44,7 +44,8 @@ type keyspaceSettingsFlags struct {
 func (k *keyspaceSettingsFlags) register(fs *pflag.FlagSet) {
 	fs.Int64Var(&k.quotaBytes, "quota-bytes", 0, "Storage quota of the keyspace, in bytes (0 means a quarter of the members' quota; "+
 		"negative disables the limit).")
-	fs.Int64Var(&k.requestsPerSecond, "requests-per-second", 0, "Rate limit per member, in requests per second (0 means 2000; negative disables the limit).")
+	fs.Int64Var(&k.requestsPerSecond, "requests-per-second", 0,
+		"Rate limit per member, in requests per second (0 means 2000; negative disables the limit).")
 	fs.Int64Var(&k.maxWatchers, "watchers", 0, "Maximum number of watchers per member (0 means 10000; negative disables the limit).")
 	fs.DurationVar(&k.historyRetention, "history", 0, "How long overwritten and deleted values are retained, such as 1h (0 means the "+
 		"members' setting, or else 10m; negative retains all history).")
@@ -59,7 +60,8 @@ func (k *keyspaceSettingsFlags) changedSettings(fs *pflag.FlagSet) (*metastorepb
 		from *int64
 		to   **int64
 	}{
-		"quota-bytes": {&k.quotaBytes, &s.QuotaBytes}, "requests-per-second": {&k.requestsPerSecond, &s.RequestsPerSecond}, "watchers": {&k.maxWatchers, &s.Watchers},
+		"quota-bytes":         {&k.quotaBytes, &s.QuotaBytes},
+		"requests-per-second": {&k.requestsPerSecond, &s.RequestsPerSecond}, "watchers": {&k.maxWatchers, &s.Watchers},
 	} {
 		if fs.Changed(name) {
 			*n.to = n.from
@@ -93,19 +95,26 @@ func newKeyspaceCommand() *cobra.Command {
 	}
 	c.registerFlags(cmd.PersistentFlags())
 	cmd.PersistentFlags().Lookup("timeout").Usage += " The default does not apply to export, import, move and restore."
-	cmd.AddCommand(c.newKeyspaceCreateCommand(), c.newKeyspaceListCommand(), c.newKeyspaceGetCommand(), c.newKeyspaceSetCommand(), c.newKeyspaceCompactCommand(), c.newKeyspaceDisarmCommand(), c.newKeyspaceMoveCommand(), c.newKeyspaceDeleteCommand(), c.newKeyspaceUndeleteCommand(), c.newKeyspaceImportCommand(), c.newKeyspaceRestoreCommand(), c.newKeyspaceExportCommand())
+	cmd.AddCommand(c.newKeyspaceCreateCommand(), c.newKeyspaceListCommand(), c.newKeyspaceGetCommand(),
+		c.newKeyspaceSetCommand(), c.newKeyspaceCompactCommand(), c.newKeyspaceDisarmCommand(),
+		c.newKeyspaceMoveCommand(), c.newKeyspaceDeleteCommand(), c.newKeyspaceUndeleteCommand(),
+		c.newKeyspaceImportCommand(), c.newKeyspaceRestoreCommand(), c.newKeyspaceExportCommand())
 	return cmd
 }
 
 // newKeyspaceRPCCommand returns a command that calls the Keyspaces service.
-func (c *connectionFlags) newKeyspaceRPCCommand(use, short string, args int, do func(context.Context, *cobra.Command, metastorepb.KeyspacesClient, []string) error) *cobra.Command {
+func (c *connectionFlags) newKeyspaceRPCCommand(
+	use, short string, args int, do func(context.Context, *cobra.Command, metastorepb.KeyspacesClient, []string) error,
+) *cobra.Command {
 	return c.newRPCCommand(use, short, args, func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, args []string) error {
 		return do(ctx, cmd, metastorepb.NewKeyspacesClient(conn), args)
 	})
 }
 
 // newRPCCommand returns a command that takes a fixed number of arguments and calls do with a gRPC connection.
-func (c *connectionFlags) newRPCCommand(use, short string, args int, do func(context.Context, *cobra.Command, *grpc.ClientConn, []string) error) *cobra.Command {
+func (c *connectionFlags) newRPCCommand(
+	use, short string, args int, do func(context.Context, *cobra.Command, *grpc.ClientConn, []string) error,
+) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: func(cmd *cobra.Command, given []string) error {
 			if len(given) != args {
@@ -193,7 +202,8 @@ func (c *connectionFlags) newKeyspaceListCommand() *cobra.Command {
 			w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 			fmt.Fprintln(w, "NAME\tREVISION\tKEYS\tSIZE\tQUOTA\tWATCHERS\tALARMS") // w.Flush below reports any write error
 			for _, k := range r.Keyspaces {
-				fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\n", k.Name, k.Revision, k.Keys, formatSize(k.SizeBytes), formatSize(k.QuotaBytes), k.Watchers, formatAlarms(k))
+				fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\n", k.Name, k.Revision, k.Keys, formatSize(k.SizeBytes),
+					formatSize(k.QuotaBytes), k.Watchers, formatAlarms(k))
 			}
 			return w.Flush()
 		})
@@ -210,7 +220,8 @@ func (c *connectionFlags) newKeyspaceCompactCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is compacted to revision %d.\n", r.Keyspace.Name, r.Keyspace.CompactRevision)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is compacted to revision %d.\n", r.Keyspace.Name,
+				r.Keyspace.CompactRevision)
 			return err
 		})
 	cmd.Flags().Int64Var(&rev, "revision", 0, "Oldest revision to keep (0 means the current revision).")
@@ -229,19 +240,20 @@ func (c *connectionFlags) newKeyspaceDisarmCommand() *cobra.Command {
 }
 
 func (c *connectionFlags) newKeyspaceMoveCommand() *cobra.Command {
-	return withoutDefaultTimeout(c, c.newKeyspaceRPCCommand("move NAME GROUP", "Move a keyspace to another Raft group while it stays online", 2,
-		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			group, err := strconv.ParseUint(args[1], 10, 32)
-			if err != nil || group == 0 {
-				return usageError(fmt.Errorf("group %q is not valid: expected a group number from \"metastore group list\"", args[1]))
-			}
-			r, err := s.Move(ctx, &metastorepb.KeyspaceMoveRequest{Name: args[0], Group: uint32(group)})
-			if err != nil {
+	return withoutDefaultTimeout(c,
+		c.newKeyspaceRPCCommand("move NAME GROUP", "Move a keyspace to another Raft group while it stays online", 2,
+			func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
+				group, err := strconv.ParseUint(args[1], 10, 32)
+				if err != nil || group == 0 {
+					return usageError(fmt.Errorf("group %q is not valid: expected a group number from \"metastore group list\"", args[1]))
+				}
+				r, err := s.Move(ctx, &metastorepb.KeyspaceMoveRequest{Name: args[0], Group: uint32(group)})
+				if err != nil {
+					return err
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is in group %d.\n", r.Keyspace.Name, r.Keyspace.Group)
 				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is in group %d.\n", r.Keyspace.Name, r.Keyspace.Group)
-			return err
-		}))
+			}))
 }
 
 // promptForConfirmation prints the consequence and asks the user to type word. It does nothing if standard input

@@ -28,7 +28,8 @@ func (c *connectionFlags) newKeyspaceDeleteCommand() *cobra.Command {
 			case r.KeptUntil != 0:
 				text += fmt.Sprintf("To recover it before %s, run: metastore keyspace undelete %s\n", formatLocalTime(r.KeptUntil), args[0])
 			case !now:
-				text += "It cannot be undeleted, because its import was incomplete or the cluster still needs \"metastore upgrade finish\".\n"
+				text += "It cannot be undeleted, " +
+					"because its import was incomplete or the cluster still needs \"metastore upgrade finish\".\n"
 			}
 			_, err = io.WriteString(cmd.OutOrStdout(), text)
 			return err
@@ -92,7 +93,8 @@ func printDeletedKeyspaces(out io.Writer, all []*metastorepb.DeletedKeyspace, as
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NAME\tID\tSIZE\tDELETED\tKEPT UNTIL") // w.Flush below reports any write error
 	for _, k := range all {
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\n", k.Name, k.Id, formatSize(k.SizeBytes), formatLocalTime(k.DeletedAt), formatLocalTime(k.KeptUntil))
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\n", k.Name, k.Id, formatSize(k.SizeBytes), formatLocalTime(k.DeletedAt),
+			formatLocalTime(k.KeptUntil))
 	}
 	return w.Flush()
 }

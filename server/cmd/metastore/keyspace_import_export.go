@@ -26,7 +26,8 @@ func (c *connectionFlags) newKeyspaceImportCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Settings: settings, SkipHashCheck: skipHash})
+			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1],
+				&metastorepb.KeyspaceImportRequest{Name: args[0], Settings: settings, SkipHashCheck: skipHash})
 		})
 	k.register(cmd.Flags())
 	registerSkipHashCheckFlag(cmd.Flags(), &skipHash)
@@ -41,7 +42,8 @@ func (c *connectionFlags) newKeyspaceRestoreCommand() *cobra.Command {
 	var skipHash bool
 	cmd := c.newKeyspaceRPCCommand("restore NAME FILE", "Replace the contents of a keyspace with a snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Restore: true, SkipHashCheck: skipHash})
+			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1],
+				&metastorepb.KeyspaceImportRequest{Name: args[0], Restore: true, SkipHashCheck: skipHash})
 		})
 	registerSkipHashCheckFlag(cmd.Flags(), &skipHash)
 	return withoutDefaultTimeout(c, withConfirmation(cmd, "All current data in keyspace %s will be replaced."))
@@ -49,7 +51,9 @@ func (c *connectionFlags) newKeyspaceRestoreCommand() *cobra.Command {
 
 // uploadSnapshotFile streams a snapshot file to the Import RPC and prints the result. r is the first request of the
 // stream.
-func uploadSnapshotFile(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest) error {
+func uploadSnapshotFile(
+	ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest,
+) error {
 	f, err := etcdsnap.OpenDecompressingReader(path)
 	if err != nil {
 		return usageError(err)
@@ -62,40 +66,42 @@ func uploadSnapshotFile(ctx context.Context, out io.Writer, s metastorepb.Keyspa
 	if done.Leaseless > 0 {
 		fmt.Fprintf(out, "%d keys were imported without their lease, which the file does not contain.\n", done.Leaseless)
 	}
-	_, err = fmt.Fprintf(out, "Keyspace %s is ready: %d keys at revision %d.\n", done.Keyspace.Name, done.Keyspace.Keys, done.Keyspace.Revision)
+	_, err = fmt.Fprintf(out, "Keyspace %s is ready: %d keys at revision %d.\n", done.Keyspace.Name,
+		done.Keyspace.Keys, done.Keyspace.Revision)
 	return err
 }
 
 func (c *connectionFlags) newKeyspaceExportCommand() *cobra.Command {
-	return withoutDefaultTimeout(c, c.newKeyspaceRPCCommand("export NAME FILE", "Export a keyspace to a snapshot file that etcd's tools can restore", 2,
-		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) (err error) {
-			f, err := os.CreateTemp(filepath.Dir(args[1]), filepath.Base(args[1])+".part-*")
-			if err != nil {
-				return usageError(err)
-			}
-			defer func() {
+	return withoutDefaultTimeout(c,
+		c.newKeyspaceRPCCommand("export NAME FILE", "Export a keyspace to a snapshot file that etcd's tools can restore", 2,
+			func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) (err error) {
+				f, err := os.CreateTemp(filepath.Dir(args[1]), filepath.Base(args[1])+".part-*")
 				if err != nil {
-					err = errors.Join(err, os.Remove(f.Name()))
+					return usageError(err)
 				}
-			}()
-			stream, err := s.Export(ctx, &metastorepb.KeyspaceExportRequest{Name: args[0]})
-			w := disk.SyncingWriter{File: f}
-			for err == nil {
-				var r *metastorepb.KeyspaceExportResponse
-				if r, err = stream.Recv(); err == nil {
-					_, err = w.Write(r.Blob)
+				defer func() {
+					if err != nil {
+						err = errors.Join(err, os.Remove(f.Name()))
+					}
+				}()
+				stream, err := s.Export(ctx, &metastorepb.KeyspaceExportRequest{Name: args[0]})
+				w := disk.SyncingWriter{File: f}
+				for err == nil {
+					var r *metastorepb.KeyspaceExportResponse
+					if r, err = stream.Recv(); err == nil {
+						_, err = w.Write(r.Blob)
+					}
 				}
-			}
-			if errors.Is(err, io.EOF) {
-				err = f.Sync()
-			}
-			if err = errors.Join(err, f.Close()); err != nil {
+				if errors.Is(err, io.EOF) {
+					err = f.Sync()
+				}
+				if err = errors.Join(err, f.Close()); err != nil {
+					return err
+				}
+				if err := os.Rename(f.Name(), args[1]); err != nil {
+					return err
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s was exported to %s.\n", args[0], args[1])
 				return err
-			}
-			if err := os.Rename(f.Name(), args[1]); err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s was exported to %s.\n", args[0], args[1])
-			return err
-		}))
+			}))
 }

@@ -125,7 +125,9 @@ func TestKeyspaceOfAnEtcd(t *testing.T) {
 		wantStatus(t, out)
 		back := restoreEtcd(t, out, 0)
 		ctx := member.ContextWithTimeout(t, time.Minute) // the earlier context may have expired while this subtest waited to run
-		for name, c := range map[string]*clientv3.Client{"the keyspace": tenantClient(t, m, "moved"), "the etcd that was restored from it": back.client3} {
+		for name, c := range map[string]*clientv3.Client{
+			"the keyspace": tenantClient(t, m, "moved"), "the etcd that was restored from it": back.client3,
+		} {
 			hash, err := c.HashKV(ctx, c.Endpoints()[0], want.Header.Revision)
 			if err != nil || hash.Hash != want.Hash {
 				t.Errorf("%s has the hash %v, want %v: %v", name, hash, want, err)
@@ -243,7 +245,8 @@ func TestKeyspaceCommandsWithUsers(t *testing.T) {
 	open.want(file, "export", "a", file)
 	member.EnableAuth(t, member.Connect(t, m))
 	calls := [][]string{
-		{"create", "b"}, {"list"}, {"get", "b"}, {"set", "b", "--watchers=5"}, {"compact", "b"}, {"disarm", "b"}, {"restore", "b", file}, {"import", "c", file}, {"export", "b", filepath.Join(t.TempDir(), "b.db")}, {"delete", "b"},
+		{"create", "b"}, {"list"}, {"get", "b"}, {"set", "b", "--watchers=5"}, {"compact", "b"}, {"disarm", "b"},
+		{"restore", "b", file}, {"import", "c", file}, {"export", "b", filepath.Join(t.TempDir(), "b.db")}, {"delete", "b"},
 		{"list", "--deleted"}, {"undelete", "b"}, {"delete", "b", "--now"},
 	}
 	for _, call := range calls {

@@ -78,9 +78,11 @@ func localConnectionFromConfig(c *config.Config) (localMemberConnection, error) 
 	a := localMemberConnection{endpoint: u.String(), caCertFile: info.CertFile, certFile: info.ClientCertFile, keyFile: info.ClientKeyFile}
 	if a.certFile == "" || !a.isClientCertAccepted(u) {
 		a.certFile, a.keyFile = info.CertFile, info.KeyFile
-		if usages := serverCert.Leaf.ExtKeyUsage; info.ClientCertAuth && len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
-			a.clientCertWarning = fmt.Sprintf("the member requires client certificates, but its own certificate (%s) is valid only for servers: "+
-				"specify another with --cert and --key", a.certFile)
+		if usages := serverCert.Leaf.ExtKeyUsage; info.ClientCertAuth && len(usages) > 0 &&
+			!slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
+			a.clientCertWarning = fmt.Sprintf(
+				"the member requires client certificates, but its own certificate (%s) is valid only for servers: "+
+					"specify another with --cert and --key", a.certFile)
 		}
 	}
 	return a, nil

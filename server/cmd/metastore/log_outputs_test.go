@@ -38,7 +38,8 @@ func TestLogOutputs(t *testing.T) {
 		}
 		for _, line := range strings.Split(strings.TrimSpace(string(b)), "\n") {
 			var fields struct{ Level, TS, Caller, Msg string }
-			if err := json.Unmarshal([]byte(line), &fields); err != nil || fields.Level == "" || fields.TS == "" || fields.Caller == "" || fields.Msg == "" {
+			if err := json.Unmarshal([]byte(line), &fields); err != nil || fields.Level == "" || fields.TS == "" ||
+				fields.Caller == "" || fields.Msg == "" {
 				t.Errorf("%v in %s", err, line)
 			}
 		}

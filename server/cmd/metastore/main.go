@@ -112,10 +112,12 @@ func newRootCommand() *cobra.Command {
 			"metastore ctl for etcdctl commands", args[0]))
 	}
 	f.Register(root.Flags())
-	root.AddCommand(newCtlCommand(), newSnapshotCommand(), newBackupCommand(), newCheckCommand(), newUpgradeCommand(), newKeyspaceCommand(), newReplicaCommand(), newGroupCommand(), newDashboardCommand(), newGRPCProxyCommand(), newGatewayCommand(), newBenchCommand(), &cobra.Command{
-		Use: "version", Short: "Print version information", Args: cobra.NoArgs,
-		Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), versionText()) },
-	})
+	root.AddCommand(newCtlCommand(), newSnapshotCommand(), newBackupCommand(), newCheckCommand(), newUpgradeCommand(),
+		newKeyspaceCommand(), newReplicaCommand(), newGroupCommand(), newDashboardCommand(), newGRPCProxyCommand(),
+		newGatewayCommand(), newBenchCommand(), &cobra.Command{
+			Use: "version", Short: "Print version information", Args: cobra.NoArgs,
+			Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), versionText()) },
+		})
 	return root
 }
 
@@ -160,7 +162,8 @@ func runMember(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 		return err
 	}
 	defer processors.PaceBackgroundWork()()
-	defer processors.AutoTuneGOMAXPROCS()() // adjust GOMAXPROCS only after startup, because startup derives some limits from its initial value
+	// Adjust GOMAXPROCS only after startup, because startup derives some limits from its initial value.
+	defer processors.AutoTuneGOMAXPROCS()()
 	var notifying sync.WaitGroup
 	notifying.Go(func() {
 		notifySystemd(ctx, n.Ready(), c.Logger)

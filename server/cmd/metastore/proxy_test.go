@@ -78,7 +78,8 @@ func TestProxies(t *testing.T) {
 			p.Terminate()
 		})
 	}
-	r, err := member.Connect(t, members...).Get(member.ContextWithTimeout(t, time.Minute), "ns/k", clientv3.WithPrefix(), clientv3.WithCountOnly())
+	r, err := member.Connect(t, members...).
+		Get(member.ContextWithTimeout(t, time.Minute), "ns/k", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil || r.Count != 10 {
 		t.Errorf("keys of the namespace: %v, %v", r, err)
 	}
@@ -89,7 +90,10 @@ func TestProxyInvalidFlags(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"grpc-proxy start --resolver-prefix=x", "invalid --resolver-ttl=0"},
 		{"grpc-proxy start --resolver-ttl=5", "--resolver-ttl requires --resolver-prefix"},
-		{"grpc-proxy start --tls-min-version=TLS1.3 --tls-max-version=TLS1.2", "--tls-min-version=TLS1.3 is above --tls-max-version=TLS1.2"},
+		{
+			"grpc-proxy start --tls-min-version=TLS1.3 --tls-max-version=TLS1.2",
+			"--tls-min-version=TLS1.3 is above --tls-max-version=TLS1.2",
+		},
 		{"grpc-proxy start --tls-min-version=TLS9", "invalid --tls-min-version=TLS9: must be TLS1.2 or TLS1.3"},
 		{"grpc-proxy start --nonsense", "unknown flag: --nonsense"},
 		{"gateway start --listen-addr=127.0.0.1:23790 --endpoints=127.0.0.1:23790", "endpoint 127.0.0.1:23790 is the gateway itself"},

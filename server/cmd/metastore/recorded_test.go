@@ -74,7 +74,8 @@ func TestRestoreWithoutWarnings(t *testing.T) {
 	t.Parallel()
 	file := unpack(t, filepath.Join("testdata", "etcd-v3.6.16.db.gz"))
 	member.RunForEachEngine(t, func(t *testing.T, engine string) {
-		_, log, code := command(t, "snapshot", "restore", file, "--storage-engine="+engine, "--data-dir="+filepath.Join(t.TempDir(), "data"))
+		_, log, code := command(t, "snapshot", "restore", file, "--storage-engine="+engine,
+			"--data-dir="+filepath.Join(t.TempDir(), "data"))
 		if code != 0 || strings.Contains(log, `"level":"warn"`) {
 			t.Errorf("exit code %d:\n%s", code, log)
 		}

@@ -40,12 +40,14 @@ func newReplicaCommand() *cobra.Command {
 	c.registerFlags(cmd.PersistentFlags())
 	cmd.PersistentFlags().Lookup("timeout").Usage += " The default does not apply to start and promote."
 	cmd.AddCommand(c.newReplicaStartCommand(), c.newReplicaStatusCommand(), c.newReplicaPromoteCommand(),
-		c.newReplicaRPCCommand("abort", "Cancel an unfinished promotion, or a start that has not changed any data yet", func(ctx context.Context, r replicaClient) error {
-			return r.print(r.Abort(ctx, &metastorepb.ReplicaAbortRequest{Keyspace: r.keyspace}))
-		}),
-		c.newReplicaRPCCommand("unfence", "Make a fenced source writable again, if its replica was lost during the promotion", func(ctx context.Context, r replicaClient) error {
-			return r.print(r.Unfence(ctx, &metastorepb.ReplicaUnfenceRequest{Keyspace: r.keyspace}))
-		}))
+		c.newReplicaRPCCommand("abort", "Cancel an unfinished promotion, or a start that has not changed any data yet",
+			func(ctx context.Context, r replicaClient) error {
+				return r.print(r.Abort(ctx, &metastorepb.ReplicaAbortRequest{Keyspace: r.keyspace}))
+			}),
+		c.newReplicaRPCCommand("unfence", "Make a fenced source writable again, if its replica was lost during the promotion",
+			func(ctx context.Context, r replicaClient) error {
+				return r.print(r.Unfence(ctx, &metastorepb.ReplicaUnfenceRequest{Keyspace: r.keyspace}))
+			}))
 	return cmd
 }
 
@@ -67,7 +69,9 @@ func (c *connectionFlags) newReplicaRPCCommand(name, short string, do func(conte
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-				return do(ctx, replicaClient{metastorepb.NewReplicasClient(client.ActiveConnection()), strings.Join(args, ""), cmd.OutOrStdout(), cmd.ErrOrStderr()})
+				return do(ctx, replicaClient{
+					metastorepb.NewReplicasClient(client.ActiveConnection()), strings.Join(args, ""), cmd.OutOrStdout(), cmd.ErrOrStderr(),
+				})
 			})
 		},
 	}
@@ -78,24 +82,27 @@ func (c *connectionFlags) newReplicaStartCommand() *cobra.Command {
 	source := request.Source
 	var caFile, certFile, keyFile, user string
 	var cmd *cobra.Command
-	cmd = c.newReplicaRPCCommand("start", "Make an empty keyspace a replica, or update a replica's endpoints and credentials", func(ctx context.Context, r replicaClient) error {
-		request.Keyspace = r.keyspace
-		if _, err := r.Start(ctx, request); err != nil {
-			return err
-		}
-		err := r.awaitStart(ctx)
-		if !slices.ContainsFunc(authErrors, func(e error) bool { return errors.Is(err, e) }) {
-			return err
-		}
-		if source.Username == "" {
-			return errors.New("stopped waiting, because the replica now has the source's users; it continues, so run metastore replica status as one with the root role")
-		}
-		c.user, c.readPasswordFromStdin = source.Username+":"+source.Password, false
-		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-			r.ReplicasClient = metastorepb.NewReplicasClient(client.ActiveConnection())
-			return r.awaitStart(ctx)
+	cmd = c.newReplicaRPCCommand("start", "Make an empty keyspace a replica, or update a replica's endpoints and credentials",
+		func(ctx context.Context, r replicaClient) error {
+			request.Keyspace = r.keyspace
+			if _, err := r.Start(ctx, request); err != nil {
+				return err
+			}
+			err := r.awaitStart(ctx)
+			if !slices.ContainsFunc(authErrors, func(e error) bool { return errors.Is(err, e) }) {
+				return err
+			}
+			if source.Username == "" {
+				return errors.New(
+					"stopped waiting, because the replica now has the source's users; it continues, " +
+						"so run metastore replica status as one with the root role")
+			}
+			c.user, c.readPasswordFromStdin = source.Username+":"+source.Password, false
+			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
+				r.ReplicasClient = metastorepb.NewReplicasClient(client.ActiveConnection())
+				return r.awaitStart(ctx)
+			})
 		})
-	})
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		if len(source.Endpoints) == 0 {
 			return usageError(errors.New("--source-endpoints is required"))
@@ -118,13 +125,17 @@ func (c *connectionFlags) newReplicaStartCommand() *cobra.Command {
 		return nil
 	}
 	fs := cmd.Flags()
-	fs.StringSliceVar(&source.Endpoints, "source-endpoints", nil, "Comma-separated list of the source's client URLs. Every member of this cluster must be able to reach them.")
+	fs.StringSliceVar(&source.Endpoints, "source-endpoints", nil,
+		"Comma-separated list of the source's client URLs. Every member of this cluster must be able to reach them.")
 	fs.StringVar(&caFile, "source-cacert", "", "Path to the CA bundle that verifies the source's certificates.")
 	fs.StringVar(&certFile, "source-cert", "", "Path to the client certificate to present to the source.")
 	fs.StringVar(&keyFile, "source-key", "", "Path to that certificate's private key.")
-	fs.StringVar(&user, "source-user", "", "User of the source with the root role: NAME:PASSWORD, or NAME with the password in METASTORE_SOURCE_PASSWORD.")
-	fs.StringVar(&source.Keyspace, "source-keyspace", "", "Follow only this keyspace of a MetaStore cluster. Without it, a default keyspace follows all keyspaces.")
-	fs.Int64Var(&request.DiscardDataAtRevision, "discard-data-at-revision", 0, "Replace the keyspace's data, provided that it is at exactly this revision.")
+	fs.StringVar(&user, "source-user", "",
+		"User of the source with the root role: NAME:PASSWORD, or NAME with the password in METASTORE_SOURCE_PASSWORD.")
+	fs.StringVar(&source.Keyspace, "source-keyspace", "",
+		"Follow only this keyspace of a MetaStore cluster. Without it, a default keyspace follows all keyspaces.")
+	fs.Int64Var(&request.DiscardDataAtRevision, "discard-data-at-revision", 0,
+		"Replace the keyspace's data, provided that it is at exactly this revision.")
 	return withoutDefaultTimeout(c, cmd)
 }
 
@@ -143,30 +154,37 @@ func (c *connectionFlags) newReplicaStatusCommand() *cobra.Command {
 
 func (c *connectionFlags) newReplicaPromoteCommand() *cobra.Command {
 	var force bool
-	cmd := c.newReplicaRPCCommand("promote", "Fence the source, and make the replica accept writes itself", func(ctx context.Context, r replicaClient) error {
-		if _, err := r.Promote(ctx, &metastorepb.ReplicaPromoteRequest{Keyspace: r.keyspace, Force: force}); err != nil {
-			return err
-		}
-		s, err := r.await(ctx, func(s *metastorepb.ReplicaStatusResponse) bool { return !s.Replica.PromotionRequested })
-		// The table shows which keyspaces of a standby were promoted before a refusal.
-		if err := r.print(s, err); err != nil || s.Replica.Phase == metastorepb.ReplicaPhase_REPLICA_PROMOTED {
-			return err
-		}
-		return fmt.Errorf("keyspace %s was not promoted: %s", s.Replica.Keyspace, cmp.Or(s.Replica.PromotionError, "the promotion was aborted"))
-	})
-	cmd.Flags().BoolVar(&force, "force", false, "Promote without the source. Writes that the replica lacks are lost, and all watchers relist.")
+	cmd := c.newReplicaRPCCommand("promote", "Fence the source, and make the replica accept writes itself",
+		func(ctx context.Context, r replicaClient) error {
+			if _, err := r.Promote(ctx, &metastorepb.ReplicaPromoteRequest{Keyspace: r.keyspace, Force: force}); err != nil {
+				return err
+			}
+			s, err := r.await(ctx, func(s *metastorepb.ReplicaStatusResponse) bool { return !s.Replica.PromotionRequested })
+			// The table shows which keyspaces of a standby were promoted before a refusal.
+			if err := r.print(s, err); err != nil || s.Replica.Phase == metastorepb.ReplicaPhase_REPLICA_PROMOTED {
+				return err
+			}
+			return fmt.Errorf("keyspace %s was not promoted: %s", s.Replica.Keyspace,
+				cmp.Or(s.Replica.PromotionError, "the promotion was aborted"))
+		})
+	cmd.Flags().BoolVar(&force, "force", false,
+		"Promote without the source. Writes that the replica lacks are lost, and all watchers relist.")
 	return withoutDefaultTimeout(c, cmd)
 }
 
 // authErrors are what a client gets after a replica has replaced its users with those of the source.
-var authErrors = []error{rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty}
+var authErrors = []error{
+	rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCInvalidAuthToken,
+	rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty,
+}
 
 // awaitStart waits until the replica follows its source, with all keyspaces if it is a standby. If it fails before
 // it has changed any data, awaitStart aborts it.
 func (r replicaClient) awaitStart(ctx context.Context) error {
 	s, err := r.await(ctx, func(s *metastorepb.ReplicaStatusResponse) bool {
 		k := s.Replica
-		return k.Phase != metastorepb.ReplicaPhase_REPLICA_LOADING && (k.Phase != metastorepb.ReplicaPhase_REPLICA_STARTING || k.Error != "") && !s.IsStandbyLoading()
+		return k.Phase != metastorepb.ReplicaPhase_REPLICA_LOADING &&
+			(k.Phase != metastorepb.ReplicaPhase_REPLICA_STARTING || k.Error != "") && !s.IsStandbyLoading()
 	})
 	switch s.GetReplica().GetPhase() {
 	case metastorepb.ReplicaPhase_REPLICA_STARTING:
@@ -181,7 +199,9 @@ func (r replicaClient) awaitStart(ctx context.Context) error {
 }
 
 // await polls the replica's status until done returns true, and prints each new problem on the way.
-func (r replicaClient) await(ctx context.Context, done func(*metastorepb.ReplicaStatusResponse) bool) (*metastorepb.ReplicaStatusResponse, error) {
+func (r replicaClient) await(
+	ctx context.Context, done func(*metastorepb.ReplicaStatusResponse) bool,
+) (*metastorepb.ReplicaStatusResponse, error) {
 	printed := map[string]bool{"": true}
 	for {
 		s, err := r.Status(ctx, &metastorepb.ReplicaStatusRequest{Keyspace: r.keyspace})

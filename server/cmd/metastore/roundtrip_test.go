@@ -176,7 +176,8 @@ func wantSame(t *testing.T, c *clientv3.Client, want responses, d dataset) {
 	}
 	for i, rev := range d.hashes {
 		if g, w := got.hashes[i], want.hashes[i]; g.Hash != w.Hash || g.CompactRevision != w.CompactRevision {
-			t.Errorf("hash of revision %d: %x compacted to %d, want %x compacted to %d", rev, g.Hash, g.CompactRevision, w.Hash, w.CompactRevision)
+			t.Errorf("hash of revision %d: %x compacted to %d, want %x compacted to %d", rev, g.Hash,
+				g.CompactRevision, w.Hash, w.CompactRevision)
 		}
 	}
 	ctx := member.ContextWithTimeout(t, time.Minute)
@@ -186,7 +187,8 @@ func wantSame(t *testing.T, c *clientv3.Client, want responses, d dataset) {
 	for i, id := range d.leases {
 		g, w := got.leases[i], want.leases[i]
 		if g.GrantedTTL != w.GrantedTTL || g.TTL <= 0 || !slices.EqualFunc(g.Keys, w.Keys, bytes.Equal) {
-			t.Errorf("lease %x: TTL %d of %d with %d keys, want one of %d with %d keys", id, g.TTL, g.GrantedTTL, len(g.Keys), w.GrantedTTL, len(w.Keys))
+			t.Errorf("lease %x: TTL %d of %d with %d keys, want one of %d with %d keys", id, g.TTL, g.GrantedTTL,
+				len(g.Keys), w.GrantedTTL, len(w.Keys))
 		}
 	}
 	if !slices.Equal(got.users, want.users) || len(want.users) != 5 {
@@ -204,7 +206,8 @@ func sameKV(a, b *mvccpb.KeyValue) bool {
 }
 
 func sameEvent(a, b *clientv3.Event) bool {
-	return a.Type == b.Type && sameKV(a.Kv, b.Kv) && (a.PrevKv == nil) == (b.PrevKv == nil) && (a.PrevKv == nil || sameKV(a.PrevKv, b.PrevKv))
+	return a.Type == b.Type && sameKV(a.Kv, b.Kv) && (a.PrevKv == nil) == (b.PrevKv == nil) &&
+		(a.PrevKv == nil || sameKV(a.PrevKv, b.PrevKv))
 }
 
 func rangeAll(t *testing.T, c *clientv3.Client, rev int64) *clientv3.GetResponse {
@@ -283,7 +286,9 @@ func wantGuest(t *testing.T, c *clientv3.Client, key, value string) {
 	if _, err := c.AuthEnable(ctx); err != nil {
 		t.Fatal(err)
 	}
-	guest, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints()[:1], Username: "guest", Password: "secret", Logger: zap.NewNop(), DialTimeout: time.Minute})
+	guest, err := clientv3.New(clientv3.Config{
+		Endpoints: c.Endpoints()[:1], Username: "guest", Password: "secret", Logger: zap.NewNop(), DialTimeout: time.Minute,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

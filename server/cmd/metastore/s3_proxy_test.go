@@ -152,7 +152,9 @@ func TestBackupS3Rules(t *testing.T) {
 	}{{"busy", busyFor(3 * time.Second)}, {"locked", objectLockRule}, {"usual policy", usualPolicy}, {"shaky", truncateDownloads}} {
 		t.Run(tc.name, func(t *testing.T) {
 			with := s.args(s.startProxy(tc.rule))
-			mustBackup(t, append([]string{"take", "b", "--to", "s3://backups/metastore", "--endpoints", endpointsOf(m), "--verify=checksum"}, with...)...)
+			mustBackup(t, append([]string{
+				"take", "b", "--to", "s3://backups/metastore", "--endpoints", endpointsOf(m), "--verify=checksum",
+			}, with...)...)
 			if _, errs, code := command(t, append([]string{"backup", "list", "--from", "s3://backups/metastore"}, with...)...); code != 0 {
 				t.Errorf("list ends with %d: %s", code, errs)
 			}

@@ -31,7 +31,8 @@ func TestLogLinesOfEtcd(t *testing.T) {
 	if _, err := c.Compact(ctx, 3, clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(member.RequestTimeout); !strings.Contains(m.Output.String(), `"finished scheduled compaction"`); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(member.RequestTimeout); !strings.Contains(m.Output.String(),
+		`"finished scheduled compaction"`); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("no line about the compaction:\n%s", m.Output)
 		}
@@ -45,7 +46,8 @@ func TestLogLinesOfEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Start()
-	if code := m.WaitForExitCode(member.RequestTimeout); code != exit.DataCorrupt || !strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
+	if code := m.WaitForExitCode(member.RequestTimeout); code != exit.DataCorrupt ||
+		!strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
 		t.Errorf("exit code %d, and no line of the level fatal:\n%s", code, m.Output)
 	}
 }

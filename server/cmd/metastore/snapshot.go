@@ -25,7 +25,8 @@ func newSnapshotCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.PersistentFlags().StringP("write-out", "w", "simple", "Output format of the status command: "+strings.Join(snapshotStatusFormats, ", ")+".")
+	c.PersistentFlags().StringP("write-out", "w", "simple",
+		"Output format of the status command: "+strings.Join(snapshotStatusFormats, ", ")+".")
 	c.AddCommand(newSnapshotRestoreCommand(), newSnapshotStatusCommand())
 	return c
 }
@@ -58,7 +59,8 @@ func newSnapshotRestoreCommand() *cobra.Command {
 	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Initial cluster token of the new cluster.")
 	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
 		"the rest of the cluster.")
-	fs.BoolVar(&skipHash, "skip-hash-check", false, "Skip the snapshot's SHA-256 check. Required if the file was copied from an etcd data directory.")
+	fs.BoolVar(&skipHash, "skip-hash-check", false,
+		"Skip the snapshot's SHA-256 check. Required if the file was copied from an etcd data directory.")
 	fs.Uint64Var(&o.RevisionBumpAmount, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
 	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the latest revision as compacted. Requires --bump-revision.")
 	fs.StringVar(&level, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")

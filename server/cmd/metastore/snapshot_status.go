@@ -30,7 +30,8 @@ func newSnapshotStatusCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			format := cmd.Flag("write-out").Value.String()
 			if !slices.Contains(snapshotStatusFormats, format) {
-				return usageError(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format, strings.Join(snapshotStatusFormats, ", ")))
+				return usageError(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format,
+					strings.Join(snapshotStatusFormats, ", ")))
 			}
 			f, err := etcdsnap.OpenMaybeCompressed(cmd.Context(), args[0], etcdsnap.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
 			if errors.Is(err, etcdsnap.ErrDatabaseBehindWAL) {
@@ -52,7 +53,9 @@ func newSnapshotStatusCommand() *cobra.Command {
 
 // printSnapshotStatus prints a snapshot's status in the same form as etcdutl.
 func printSnapshotStatus(w io.Writer, s etcdsnap.Status, format string) (err error) {
-	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version}
+	row := []string{
+		fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version,
+	}
 	switch format {
 	case "json":
 		return json.NewEncoder(w).Encode(s)
@@ -61,7 +64,8 @@ func printSnapshotStatus(w io.Writer, s etcdsnap.Status, format string) (err err
 		table.Header("hash", "revision", "total keys", "total size", "version")
 		return errors.Join(table.Append(row), table.Render())
 	case "fields":
-		_, err = fmt.Fprintf(w, "\"Hash\" : %d\n\"Revision\" : %d\n\"Keys\" : %d\n\"Size\" : %d\n\"Version\" : %s\n", s.Hash, s.Revision, s.TotalKey, s.TotalSize, s.Version)
+		_, err = fmt.Fprintf(w, "\"Hash\" : %d\n\"Revision\" : %d\n\"Keys\" : %d\n\"Size\" : %d\n\"Version\" : %s\n",
+			s.Hash, s.Revision, s.TotalKey, s.TotalSize, s.Version)
 	default:
 		_, err = fmt.Fprintln(w, strings.Join(row, ", "))
 	}

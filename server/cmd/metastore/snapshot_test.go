@@ -176,7 +176,8 @@ func wantStatus(t *testing.T, file string) {
 		t.Errorf("snapshot status tells %+v, etcdutl %+v", got, want)
 	}
 	simple, _, _ := command(t, "snapshot", "status", file)
-	if prefix := fmt.Sprintf("%x, %d, %d, ", want.Hash, want.Revision, want.TotalKey); !strings.HasPrefix(simple, prefix) || !strings.HasSuffix(simple, ", 3.7.0\n") {
+	if prefix := fmt.Sprintf("%x, %d, %d, ", want.Hash, want.Revision, want.TotalKey); !strings.HasPrefix(simple, prefix) ||
+		!strings.HasSuffix(simple, ", 3.7.0\n") {
 		t.Errorf("snapshot status prints %q, want it to begin with %q", simple, prefix)
 	}
 }
@@ -293,11 +294,26 @@ func TestSnapshotRestoreErrors(t *testing.T) {
 		{"no file", []string{good + ".not"}, exit.Failure, "no such file or directory"},
 		{"no argument", nil, exit.InvalidUsage, "expected one argument, the snapshot file, but got 0"},
 		{"used data dir", []string{good, "--data-dir", used}, exit.WrongDataDir, "is not empty: it contains \"notes\""},
-		{"bump alone", []string{good, "--bump-revision=5"}, exit.InvalidUsage, "--mark-compacted and a --bump-revision greater than 0 must be specified together"},
-		{"mark alone", []string{good, "--mark-compacted"}, exit.InvalidUsage, "--mark-compacted and a --bump-revision greater than 0 must be specified together"},
-		{"bump too far", []string{good, "--bump-revision=18446744073709551615", "--mark-compacted"}, exit.Failure, "--bump-revision=18446744073709551615 is not valid"},
-		{"foreign name", []string{good, "--initial-cluster=other=http://localhost:2380"}, exit.InvalidUsage, "--initial-cluster=other=http://localhost:2380 is not valid"},
-		{"peer URL", []string{good, "--initial-advertise-peer-urls=ftp://x:1"}, exit.InvalidUsage, "--initial-advertise-peer-urls=ftp://x:1 is not valid"},
+		{
+			"bump alone", []string{good, "--bump-revision=5"}, exit.InvalidUsage,
+			"--mark-compacted and a --bump-revision greater than 0 must be specified together",
+		},
+		{
+			"mark alone", []string{good, "--mark-compacted"}, exit.InvalidUsage,
+			"--mark-compacted and a --bump-revision greater than 0 must be specified together",
+		},
+		{
+			"bump too far", []string{good, "--bump-revision=18446744073709551615", "--mark-compacted"}, exit.Failure,
+			"--bump-revision=18446744073709551615 is not valid",
+		},
+		{
+			"foreign name", []string{good, "--initial-cluster=other=http://localhost:2380"}, exit.InvalidUsage,
+			"--initial-cluster=other=http://localhost:2380 is not valid",
+		},
+		{
+			"peer URL", []string{good, "--initial-advertise-peer-urls=ftp://x:1"}, exit.InvalidUsage,
+			"--initial-advertise-peer-urls=ftp://x:1 is not valid",
+		},
 		{"engine", []string{good, "--storage-engine=paper"}, exit.InvalidUsage, "--storage-engine=paper is not valid"},
 		{"flag", []string{good, "--wal"}, exit.InvalidUsage, "unknown flag: --wal"},
 	} {
@@ -313,7 +329,8 @@ func TestSnapshotRestoreErrors(t *testing.T) {
 	if names, err := os.ReadDir(used); err != nil || len(names) != 1 {
 		t.Errorf("the used data dir holds %v: %v", names, err)
 	}
-	if _, errs, code := command(t, "snapshot", "status", good, "-w", "xml"); code != exit.InvalidUsage || !strings.Contains(errs, "--write-out=xml is not valid") {
+	if _, errs, code := command(t, "snapshot", "status", good, "-w", "xml"); code != exit.InvalidUsage ||
+		!strings.Contains(errs, "--write-out=xml is not valid") {
 		t.Errorf("an unknown format ends with %d and says %q", code, errs)
 	}
 }

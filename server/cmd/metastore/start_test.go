@@ -28,16 +28,31 @@ func TestInvalidSettings(t *testing.T) {
 		{"unknown flag", []string{"--no-such-flag"}, exit.InvalidUsage, "unknown flag: --no-such-flag"},
 		{"argument", []string{"put"}, exit.InvalidUsage, `"put" is not a valid command line argument`},
 		{"engine", []string{"--storage-engine=bolt"}, exit.InvalidUsage, "--storage-engine=bolt is not valid: expected rocksdb or memory"},
-		{"scheme", []string{"--listen-peer-urls=tcp://127.0.0.1:1"}, exit.InvalidUsage, "--listen-peer-urls=tcp://127.0.0.1:1 is not valid"},
-		{"no port", []string{"--listen-client-urls=http://127.0.0.1", "--advertise-client-urls=http://127.0.0.1:1"}, exit.InvalidUsage, "a URL with a host and a port"},
+		{
+			"scheme", []string{"--listen-peer-urls=tcp://127.0.0.1:1"}, exit.InvalidUsage,
+			"--listen-peer-urls=tcp://127.0.0.1:1 is not valid",
+		},
+		{
+			"no port", []string{"--listen-client-urls=http://127.0.0.1", "--advertise-client-urls=http://127.0.0.1:1"},
+			exit.InvalidUsage, "a URL with a host and a port",
+		},
 		{"host name", []string{"--listen-peer-urls=http://example.test:2380"}, exit.InvalidUsage, "a URL with an IP address"},
 		{"unparsable", []string{"--listen-peer-urls=http://%zz"}, exit.InvalidUsage, "--listen-peer-urls=http://%zz is not valid"},
-		{"election", []string{"--election-timeout=200"}, exit.InvalidUsage, "--election-timeout=200 is not valid: expected at least five times the heartbeat interval, 500 ms"},
+		{
+			"election", []string{"--election-timeout=200"}, exit.InvalidUsage,
+			"--election-timeout=200 is not valid: expected at least five times the heartbeat interval, 500 ms",
+		},
 		{"not a number", []string{"--snapshot-count=many"}, exit.InvalidUsage, `"--snapshot-count"`},
 		{"compaction", []string{"--auto-compaction-retention=soon"}, exit.InvalidUsage, "--auto-compaction-retention=soon is not valid"},
-		{"compaction mode", []string{"--auto-compaction-mode=daily"}, exit.InvalidUsage, "--auto-compaction-mode=daily is not valid: expected periodic or revision"},
+		{
+			"compaction mode", []string{"--auto-compaction-mode=daily"}, exit.InvalidUsage,
+			"--auto-compaction-mode=daily is not valid: expected periodic or revision",
+		},
 		{"log level", []string{"--log-level=loud"}, exit.InvalidUsage, "--log-level=loud is not valid"},
-		{"not in the list", []string{"--name=x", "--initial-cluster=y=http://127.0.0.1:2380"}, exit.InvalidUsage, `a list that contains this member's name, "x"`},
+		{
+			"not in the list", []string{"--name=x", "--initial-cluster=y=http://127.0.0.1:2380"}, exit.InvalidUsage,
+			`a list that contains this member's name, "x"`,
+		},
 		{"advertise", []string{"--listen-client-urls=http://127.0.0.1:0"}, exit.InvalidUsage, "--advertise-client-urls is required"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -66,7 +81,8 @@ func TestRocksDBKnobsAreChecked(t *testing.T) {
 	if !rocksdb.IsCompiledIn {
 		m := member.New(t, "m", config.EngineRocksDB)
 		m.Start()
-		if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "built without RocksDB") {
+		if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage ||
+			!strings.Contains(m.Output.String(), "built without RocksDB") {
 			t.Fatalf("exit code %d:\n%s", code, m.Output)
 		}
 		return
@@ -74,7 +90,8 @@ func TestRocksDBKnobsAreChecked(t *testing.T) {
 	m := member.New(t, "m", config.EngineRocksDB)
 	m.Flags = []string{"--rocksdb-level0-slowdown-writes-trigger=2", "--rocksdb-level0-file-num-compaction-trigger=4"}
 	m.Start()
-	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "Level0SlowdownWritesTrigger") {
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage ||
+		!strings.Contains(m.Output.String(), "Level0SlowdownWritesTrigger") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -103,7 +120,8 @@ func TestConfigFile(t *testing.T) {
 
 	write("max-txn-ops: many\n")
 	m.StartWithArgs([]string{"--config-file=" + file})
-	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "max-txn-ops: many is not valid") {
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage ||
+		!strings.Contains(m.Output.String(), "max-txn-ops: many is not valid") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -113,7 +131,8 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("ETCD_STORAGE_ENGINE", "bolt")
 	m := member.New(t, "m", config.EngineMemory)
 	runWith(m)
-	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "--storage-engine=bolt") {
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.InvalidUsage ||
+		!strings.Contains(m.Output.String(), "--storage-engine=bolt") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -137,7 +156,8 @@ func TestDataDir(t *testing.T) {
 			m.Flags = []string{"--initial-cluster-token=other"}
 		}, exit.WrongDataDir, `belongs to the cluster with the token "etcd-cluster"`},
 		{"newer format", func(t *testing.T, m *member.Member) {
-			rewriteMarker(t, m, fmt.Sprint(`"format":`, state.MaxSupportedFeatureLevel), fmt.Sprint(`"format":`, state.MaxSupportedFeatureLevel+1))
+			rewriteMarker(t, m, fmt.Sprint(`"format":`, state.MaxSupportedFeatureLevel),
+				fmt.Sprint(`"format":`, state.MaxSupportedFeatureLevel+1))
 		}, exit.VersionTooOld, "run a newer version"},
 		{"damaged marker", func(t *testing.T, m *member.Member) {
 			corruptFile(t, filepath.Join(m.Dir, "MARKER"), 20)
@@ -179,7 +199,8 @@ func TestDataDirInUse(t *testing.T) {
 	again := member.New(t, "m", config.EngineMemory)
 	again.Dir = m.Dir
 	again.Start()
-	if code := again.WaitForExitCode(10 * time.Second); code != exit.DataDirLocked || !strings.Contains(again.Output.String(), "in use by another process") {
+	if code := again.WaitForExitCode(10 * time.Second); code != exit.DataDirLocked ||
+		!strings.Contains(again.Output.String(), "in use by another process") {
 		t.Fatalf("exit code %d:\n%s", code, again.Output)
 	}
 }
@@ -196,7 +217,8 @@ func TestEngineOfDataDirStays(t *testing.T) {
 	m.Terminate()
 	m.Engine = config.EngineMemory
 	m.Start()
-	if code := m.WaitForExitCode(10 * time.Second); code != exit.WrongDataDir || !strings.Contains(m.Output.String(), "was written by the rocksdb engine") {
+	if code := m.WaitForExitCode(10 * time.Second); code != exit.WrongDataDir ||
+		!strings.Contains(m.Output.String(), "was written by the rocksdb engine") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }

@@ -51,7 +51,9 @@ func newUpgradeCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *connectionFlags) newUpgradeRunFunc(do func(context.Context, io.Writer, metastorepb.UpgradesClient) error) func(*cobra.Command, []string) error {
+func (c *connectionFlags) newUpgradeRunFunc(
+	do func(context.Context, io.Writer, metastorepb.UpgradesClient) error,
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			return do(ctx, cmd.OutOrStdout(), metastorepb.NewUpgradesClient(client.ActiveConnection()))
@@ -78,9 +80,11 @@ func printUpgradeStatus(out io.Writer, s *metastorepb.UpgradeStatusResponse) err
 	text := fmt.Sprintf("All features that the members support are enabled (feature level %d).", s.Level)
 	switch {
 	case s.Level < s.NewestLevel && hasOldMember:
-		text = fmt.Sprintf("The cluster is at feature level %d. It can move to level %d once all members are upgraded.", s.Level, s.NewestLevel)
+		text = fmt.Sprintf("The cluster is at feature level %d. It can move to level %d once all members are upgraded.",
+			s.Level, s.NewestLevel)
 	case s.Level < s.NewestLevel && hasUnreachableMember:
-		text = fmt.Sprintf("The cluster is at feature level %d. It cannot move to level %d until all members respond.", s.Level, s.NewestLevel)
+		text = fmt.Sprintf("The cluster is at feature level %d. It cannot move to level %d until all members respond.",
+			s.Level, s.NewestLevel)
 	case s.Level < s.NewestLevel:
 		text = fmt.Sprintf("The cluster is at feature level %d, and all members support level %d. Run \"metastore upgrade finish\" to "+
 			"enable it; after that, members cannot be downgraded.", s.Level, s.NewestLevel)

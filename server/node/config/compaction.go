@@ -27,7 +27,8 @@ func (c *Config) ParseCompactionPolicy() (CompactionPolicy, error) {
 		}
 		d, err := time.ParseDuration(c.AutoCompactionRetention)
 		if err != nil || d < 0 {
-			return CompactionPolicy{}, invalidFlagError(flag, c.AutoCompactionRetention, "a number of hours or a duration such as 30m in periodic mode")
+			return CompactionPolicy{}, invalidFlagError(flag, c.AutoCompactionRetention,
+				"a number of hours or a duration such as 30m in periodic mode")
 		}
 		return CompactionPolicy{RetentionPeriod: d}, nil
 	case "revision":

@@ -60,7 +60,8 @@ func TestCompactionOfKeyspaces(t *testing.T) {
 		seconds int64
 		want    CompactionPolicy
 	}{
-		{off, 0, CompactionPolicy{RetentionPeriod: DefaultHistoryRetention}}, {hour, 0, hour}, {hour, 60, CompactionPolicy{RetentionPeriod: time.Minute}},
+		{off, 0, CompactionPolicy{RetentionPeriod: DefaultHistoryRetention}}, {hour, 0, hour},
+		{hour, 60, CompactionPolicy{RetentionPeriod: time.Minute}},
 		{hour, -1, off}, {off, -1, off}, {CompactionPolicy{RetainedRevisions: 9}, 0, CompactionPolicy{RetainedRevisions: 9}},
 	} {
 		if got := tc.members.ForKeyspace(tc.seconds); got != tc.want {

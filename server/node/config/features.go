@@ -81,6 +81,7 @@ func (c *Config) PeerSourceAddress() net.IP {
 			return ip
 		}
 	}
-	c.Logger.Warn("unable to set a member local address due to lack of suitable local addresses", "advertise-peer-urls", URLStrings(c.AdvertisePeerURLs))
+	c.Logger.Warn("unable to set a member local address due to lack of suitable local addresses",
+		"advertise-peer-urls", URLStrings(c.AdvertisePeerURLs))
 	return nil
 }

@@ -30,7 +30,8 @@ func (c *Config) LogStartup(version, etcdVersion string) {
 		"listen-client-http-urls", URLStrings(c.ListenClientHTTPURLs), "listen-metrics-urls", URLStrings(c.ListenMetricsURLs),
 		"cors", c.CORSOrigins, "host-whitelist", c.HostWhitelist,
 		"initial-cluster", c.InitialCluster, "initial-cluster-state", c.InitialClusterState, "initial-cluster-token", c.InitialClusterToken,
-		"quota-backend-bytes", c.QuotaBackendBytes, "max-request-bytes", c.MaxRequestBytes, "max-concurrent-streams", c.MaxConcurrentStreams,
+		"quota-backend-bytes", c.QuotaBackendBytes, "max-request-bytes", c.MaxRequestBytes, "max-concurrent-streams",
+		c.MaxConcurrentStreams,
 		"pre-vote", c.PreVote, "feature-gates", c.FeatureGates.String(), "max-learners", c.MaxLearners, "raft-groups", c.MinRaftGroups,
 		"corrupt-check-time-interval", c.CorruptCheckInterval.String(), "compact-check-time-interval", c.CompactHashCheckInterval.String(),
 		"auto-compaction-mode", c.AutoCompactionMode, "auto-compaction-retention", c.AutoCompactionRetention,
@@ -82,7 +83,8 @@ func (c *Config) logWarnings() {
 			c.Logger.Warn("scheme is HTTP while key and cert files are present; ignoring key and cert files", "peer-url", u.String())
 		}
 		if c.PeerTLS.ClientCertAuth {
-			c.Logger.Warn("scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for this URL", "peer-url", u.String())
+			c.Logger.Warn("scheme is HTTP while --peer-client-cert-auth is enabled; ignoring client cert auth for this URL",
+				"peer-url", u.String())
 		}
 	}
 	if c.EnablePprof {

@@ -44,7 +44,8 @@ func (c *Config) validateMember() error {
 	}
 	for _, domain := range c.KeyspaceDomains() {
 		if !isValidDomainName(domain) {
-			return invalidFlagError("keyspace-domain", c.KeyspaceDomain, "a comma-separated list of domain names such as stores.example.org")
+			return invalidFlagError("keyspace-domain", c.KeyspaceDomain,
+				"a comma-separated list of domain names such as stores.example.org")
 		}
 	}
 	if err := c.validateDefaultKeyspaceHosts(); err != nil {
@@ -104,7 +105,8 @@ func (c *Config) validateTimeouts() error {
 	case c.HeartbeatIntervalMillis == 0:
 		return invalidFlagError("heartbeat-interval", c.HeartbeatIntervalMillis, "1 ms or more")
 	case c.ElectionTimeoutMillis < 5*c.HeartbeatIntervalMillis:
-		return invalidFlagError("election-timeout", c.ElectionTimeoutMillis, fmt.Sprintf("at least five times the heartbeat interval, %d ms", 5*c.HeartbeatIntervalMillis))
+		return invalidFlagError("election-timeout", c.ElectionTimeoutMillis,
+			fmt.Sprintf("at least five times the heartbeat interval, %d ms", 5*c.HeartbeatIntervalMillis))
 	case c.ElectionTimeoutMillis > maxElectionMillis:
 		return invalidFlagError("election-timeout", c.ElectionTimeoutMillis, fmt.Sprintf("at most %d ms", maxElectionMillis))
 	case c.CompactHashCheckInterval <= 0:
@@ -137,7 +139,9 @@ func (c *Config) validateStorage() error {
 	case c.StorageEngine != EngineMemory && c.StorageEngine != EngineRocksDB:
 		return invalidFlagError("storage-engine", c.StorageEngine, "rocksdb or memory")
 	case c.StorageEngine == EngineRocksDB && !rocksdb.IsCompiledIn:
-		return errors.New("--storage-engine=rocksdb is not valid: this binary was built without RocksDB; use --storage-engine=memory; " + rocksdb.InstallHint)
+		return errors.New(
+			"--storage-engine=rocksdb is not valid: this binary was built without RocksDB; use --storage-engine=memory; " +
+				rocksdb.InstallHint)
 	case c.StorageEngine == EngineRocksDB:
 		return c.RocksDBOptions.Validate()
 	}
@@ -184,7 +188,8 @@ func (c *Config) validateTLSFiles() error {
 	if c.PeerTLS.Empty() && !c.PeerAutoTLS {
 		for _, u := range c.ListenPeerURLs {
 			if IsTLS(u) {
-				return fmt.Errorf("TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for peer url %s with HTTPS scheme", u.String())
+				return fmt.Errorf("TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for peer url %s with HTTPS scheme",
+					u.String())
 			}
 		}
 	}

@@ -75,7 +75,8 @@ func (c *Checker) RunInitialCheck(ctx context.Context) error {
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("initial corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.MemberID), "revision", local.HashRevision, "error", p.Err)
+			c.log.Warn("initial corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.MemberID),
+				"revision", local.HashRevision, "error", p.Err)
 		case p.CompactRevision != local.CompactRevision:
 			c.log.Warn("initial corruption check: a peer has a different compact revision", "peer", fmt.Sprintf("%x", p.MemberID),
 				"compact-revision", local.CompactRevision, "peer-compact-revision", p.CompactRevision)
@@ -83,7 +84,8 @@ func (c *Checker) RunInitialCheck(ctx context.Context) error {
 			agree = append(agree, p.MemberID)
 		default:
 			differ = append(differ, p)
-			c.log.Error("initial corruption check: this member's data differs from a peer's", "peer", fmt.Sprintf("%x", p.MemberID), "revision", local.HashRevision,
+			c.log.Error("initial corruption check: this member's data differs from a peer's", "peer",
+				fmt.Sprintf("%x", p.MemberID), "revision", local.HashRevision,
 				"compact-revision", local.CompactRevision, "hash", formatHash(local.Hash), "peer-hash", formatHash(p.Hash))
 		}
 	}
@@ -94,7 +96,8 @@ func (c *Checker) RunInitialCheck(ctx context.Context) error {
 	if compared := len(agree) - 1 + len(differ); compared > 0 {
 		c.log.Info("initial corruption check passed", "revision", local.HashRevision, "peers-compared", compared)
 	} else if len(peers) > 0 {
-		c.log.Warn("initial corruption check: no peer has a comparable hash, so corruption cannot be detected", "revision", local.HashRevision)
+		c.log.Warn("initial corruption check: no peer has a comparable hash, so corruption cannot be detected",
+			"revision", local.HashRevision)
 	}
 	return nil
 }
@@ -111,7 +114,8 @@ func (c *Checker) mismatchError(local driver.KeysHash, differ []driver.PeerHash,
 	summary := fmt.Sprintf("the data of this member (%x) differs from that of members %v at revision %d (local hash %s, peer hash %s)",
 		c.localMemberID, ids, local.HashRevision, formatHash(local.Hash), formatHash(differ[0].Hash))
 	if same >= quorum {
-		return exit.Errorf(exit.DataCorrupt, "%s; those members are a majority, so this member must not serve requests: replace it", summary)
+		return exit.Errorf(exit.DataCorrupt,
+			"%s; those members are a majority, so this member must not serve requests: replace it", summary)
 	}
 	return fmt.Errorf("%s, and no majority agrees on a hash; start the other members first, or determine which data is correct "+
 		"and replace the other members", summary)
@@ -143,7 +147,8 @@ func (c *Checker) RunPeriodicCheck(ctx context.Context) error {
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.MemberID), "revision", local.HashRevision, "error", p.Err)
+			c.log.Warn("corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.MemberID),
+				"revision", local.HashRevision, "error", p.Err)
 		case p.Revision > recheck.Revision || p.CompactRevision > recheck.CompactRevision:
 			ahead = append(ahead, p.MemberID)
 		case p.CompactRevision == local.CompactRevision:

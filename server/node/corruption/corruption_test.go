@@ -91,11 +91,15 @@ func TestPeriodicCheck(t *testing.T) {
 		peers []driver.PeerHash
 		want  []uint64
 	}{
-		"all the same":                      {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, nil},
-		"a follower differs":                {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, []uint64{3}},
-		"the leader differs":                {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, []uint64{1}},
-		"nobody knows":                      {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), {MemberID: 3, Err: errNoAnswer}}, []uint64{unknownMemberID}},
-		"nobody answers":                    {[]driver.KeysHash{at(7)}, []driver.PeerHash{{MemberID: 2, Err: errNoAnswer}, {MemberID: 3, Err: errNoAnswer}}, nil},
+		"all the same":       {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, nil},
+		"a follower differs": {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, []uint64{3}},
+		"the leader differs": {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, []uint64{1}},
+		"nobody knows": {
+			[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), {MemberID: 3, Err: errNoAnswer}}, []uint64{unknownMemberID},
+		},
+		"nobody answers": {
+			[]driver.KeysHash{at(7)}, []driver.PeerHash{{MemberID: 2, Err: errNoAnswer}, {MemberID: 3, Err: errNoAnswer}}, nil,
+		},
 		"compacted otherwise":               {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), behind}, nil},
 		"a follower is ahead":               {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), ahead}, []uint64{3}},
 		"a follower is compacted further":   {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), compactedAhead}, []uint64{3}},
@@ -153,9 +157,13 @@ func TestInitialCheck(t *testing.T) {
 		"nobody answers":      {peers: []driver.PeerHash{{MemberID: 2, Err: errNoAnswer}, {MemberID: 3, Err: errNoAnswer}}},
 		"compacted otherwise": {peers: []driver.PeerHash{peerAt(2, 7), behind}, passed: true},
 		"another one differs": {peers: []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, passed: true},
-		"this one differs":    {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, false, exit.DataCorrupt, "the data of this member (1) differs from that of members [2 3] at revision 9 (local hash 00000007, peer hash 00000008); those members are a majority"},
-		"one of two differs":  {[]driver.PeerHash{peerAt(2, 8)}, false, exit.Failure, "no majority agrees on a hash"},
-		"three hashes":        {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 9)}, false, exit.Failure, "no majority agrees on a hash"},
+		"this one differs": {
+			[]driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, false, exit.DataCorrupt,
+			"the data of this member (1) differs from that of members [2 3] at revision 9 (local hash 00000007, " +
+				"peer hash 00000008); those members are a majority",
+		},
+		"one of two differs": {[]driver.PeerHash{peerAt(2, 8)}, false, exit.Failure, "no majority agrees on a hash"},
+		"three hashes":       {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 9)}, false, exit.Failure, "no majority agrees on a hash"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := &fakeHashSource{own: []driver.KeysHash{at(7)}, peers: c.peers}

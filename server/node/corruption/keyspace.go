@@ -46,7 +46,10 @@ type Options struct {
 
 // New returns a Checker for one keyspace.
 func New(o Options) *Checker {
-	return &Checker{localMemberID: o.LocalMemberID, hashSource: keyspaceHashSource{o.View, o.Peers, o.UnresponsivePeers}, log: o.Logger, minPeerTimeout: requestTimeoutMultiplier * o.RequestTimeout}
+	return &Checker{
+		localMemberID: o.LocalMemberID, hashSource: keyspaceHashSource{o.View, o.Peers, o.UnresponsivePeers},
+		log: o.Logger, minPeerTimeout: requestTimeoutMultiplier * o.RequestTimeout,
+	}
 }
 
 // keyspaceHashSource adapts a KeyspaceView to hashSource.

@@ -45,7 +45,8 @@ func (d *Dir) rejectUnrecognizedData() error {
 		}
 		below := path.Join(d.path, n)
 		if inside, err := d.fs.List(below); err == nil && (slices.Contains(inside, markerFileName) || rejectEtcdDir(d.fs, below) != nil) {
-			return exit.Errorf(exit.WrongDataDir, "the data directory %s is empty, but its subdirectory %q is a data directory; set --data-dir to the correct one", d.path, n)
+			return exit.Errorf(exit.WrongDataDir,
+				"the data directory %s is empty, but its subdirectory %q is a data directory; set --data-dir to the correct one", d.path, n)
 		}
 	}
 	return nil
@@ -65,7 +66,8 @@ func (d *Dir) RequireMemberMetadata() error {
 // OpenForRestore opens a data directory as the target of a restore. It fails unless RequireEmpty accepts the
 // directory.
 func OpenForRestore(f disk.FS, dir string) (*Dir, error) {
-	if err := RequireEmpty(f, dir); err != nil { // Check that the directory is empty before calling Open, which would create a lock file in it.
+	// Check that the directory is empty before calling Open, which would create a lock file in it.
+	if err := RequireEmpty(f, dir); err != nil {
 		return nil, err
 	}
 	d, err := Open(f, dir)
@@ -93,7 +95,8 @@ func RequireEmpty(f disk.FS, dir string) error {
 		return nil
 	}
 	if i := slices.IndexFunc(names, makesDirNonEmpty); i >= 0 {
-		return exit.Errorf(exit.WrongDataDir, "the data directory %s is not empty: it contains %q; restore the snapshot into a new directory", dir, names[i])
+		return exit.Errorf(exit.WrongDataDir,
+			"the data directory %s is not empty: it contains %q; restore the snapshot into a new directory", dir, names[i])
 	}
 	return nil
 }

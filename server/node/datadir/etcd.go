@@ -22,7 +22,8 @@ func rejectEtcdDir(f disk.FS, dir string) error {
 	}
 	d := &Dir{fs: f, path: dir}
 	if p, err := d.readEtcdDBPlaceholder(); err == nil && p != nil {
-		return exit.Errorf(exit.WrongDataDir, "%s contains only the member/ subdirectory of a data directory, but %s. %s", dir, dataLocationHint, d.adviceForCopiedEtcdDBFile(p))
+		return exit.Errorf(exit.WrongDataDir, "%s contains only the member/ subdirectory of a data directory, but %s. %s",
+			dir, dataLocationHint, d.adviceForCopiedEtcdDBFile(p))
 	}
 	return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to etcd; to start with its data, shut etcd down gracefully "+
 		"and create a new data directory: metastore snapshot restore %s --skip-hash-check --data-dir=NEW",
@@ -48,5 +49,7 @@ func DefaultPath(f disk.FS, name string) (string, error) {
 	if slices.Contains(names, markerFileName) {
 		advice = "it contains MetaStore data; to use that data, set --data-dir=" + shellQuotePath(etcdDir)
 	}
-	return "", exit.Errorf(exit.WrongDataDir, "--data-dir is not set, and etcd's default data directory %s exists; %s\nTo start empty instead, set --data-dir=%s", etcdDir, advice, shellQuotePath(dir))
+	return "", exit.Errorf(exit.WrongDataDir,
+		"--data-dir is not set, and etcd's default data directory %s exists; %s\nTo start empty instead, set --data-dir=%s",
+		etcdDir, advice, shellQuotePath(dir))
 }

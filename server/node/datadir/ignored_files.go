@@ -8,8 +8,10 @@ import (
 // ignoredFileNames lists names that operating systems and tools may leave in any directory. They hold no data. A
 // trailing asterisk matches any suffix.
 var ignoredFileNames = []string{
-	"lost+found", "aquota.user", "aquota.group", ".nfs*", ".fuse_hidden*", ".snapshot", ".snapshots", ".zfs", // File systems create these files.
-	".gitkeep", ".gitignore", ".gitattributes", ".keep", ".placeholder", ".empty", // These files keep an empty directory in version control or configure Git.
+	// File systems create these files.
+	"lost+found", "aquota.user", "aquota.group", ".nfs*", ".fuse_hidden*", ".snapshot", ".snapshots", ".zfs",
+	// These files keep an empty directory in version control or configure Git.
+	".gitkeep", ".gitignore", ".gitattributes", ".keep", ".placeholder", ".empty",
 	".DS_Store", "._*", ".localized", ".fseventsd", ".Spotlight-V100", ".Trashes", ".TemporaryItems", // macOS creates these files.
 	"Thumbs.db", "desktop.ini", "System Volume Information", "$RECYCLE.BIN", // Windows creates these files.
 	".directory", ".Trash-*", ".hidden", // Linux desktops create these files.

@@ -25,7 +25,8 @@ func TestIgnoredFilesCountAsEmpty(t *testing.T) {
 			}
 		}
 		var coded *exit.Error
-		if err := RequireEmpty(disk.OS(), dir); (err == nil) != unused || err != nil && (!errors.As(err, &coded) || coded.Code != exit.WrongDataDir) {
+		if err := RequireEmpty(disk.OS(), dir); (err == nil) != unused ||
+			err != nil && (!errors.As(err, &coded) || coded.Code != exit.WrongDataDir) {
 			t.Errorf("a restore beside %q: %v", name, err)
 		}
 		d, err := Open(disk.OS(), dir)

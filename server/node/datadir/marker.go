@@ -127,10 +127,13 @@ func (d *Dir) UpdateMetadata(change func(*MemberMetadata) error) error {
 func (d *Dir) CheckMatchesConfig(c *config.Config) error {
 	m := d.Metadata()
 	if m.StorageEngine != c.StorageEngine {
-		return exit.Errorf(exit.WrongDataDir, "the data directory %s was written by the %s engine, not by --storage-engine=%s", d.path, m.StorageEngine, c.StorageEngine)
+		return exit.Errorf(exit.WrongDataDir, "the data directory %s was written by the %s engine, not by --storage-engine=%s",
+			d.path, m.StorageEngine, c.StorageEngine)
 	}
 	if c.IsClusterTokenExplicit && m.InitialClusterToken != c.ClusterToken() {
-		return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to the cluster with the token %q, not to --initial-cluster-token=%s", d.path, m.InitialClusterToken, c.ClusterToken())
+		return exit.Errorf(exit.WrongDataDir,
+			"the data directory %s belongs to the cluster with the token %q, not to --initial-cluster-token=%s",
+			d.path, m.InitialClusterToken, c.ClusterToken())
 	}
 	return nil
 }
@@ -167,7 +170,9 @@ func (d *Dir) readMetadata() error {
 		return exit.Errorf(exit.DataCorrupt, "%s is not readable: %w; restore the file or replace this member", name, err)
 	}
 	if m.FeatureLevel > int(state.MaxSupportedFeatureLevel) {
-		return exit.Errorf(exit.VersionTooOld, "the data directory %s has format %d, but this version supports only up to %d; run a newer version", d.path, m.FeatureLevel, state.MaxSupportedFeatureLevel)
+		return exit.Errorf(exit.VersionTooOld,
+			"the data directory %s has format %d, but this version supports only up to %d; run a newer version",
+			d.path, m.FeatureLevel, state.MaxSupportedFeatureLevel)
 	}
 	d.metadata = &m
 	return nil

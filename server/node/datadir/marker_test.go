@@ -70,7 +70,10 @@ func FuzzMarker(f *testing.F) {
 // same marker.
 func FuzzMarkerDamage(f *testing.F) {
 	d := &Dir{fs: memdisk.New(1), path: "/data"}
-	want := MemberMetadata{FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "c1", MemberID: "a1", InitialClusterToken: "t", StartCount: 3, IsInitialized: true}
+	want := MemberMetadata{
+		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "c1",
+		MemberID: "a1", InitialClusterToken: "t", StartCount: 3, IsInitialized: true,
+	}
 	err := errors.Join(d.fs.MkdirAll(d.path), d.WriteMetadata(want))
 	if err != nil {
 		f.Fatal(err)

@@ -40,11 +40,14 @@ func (d *Dir) checkEtcdMemberDir() error {
 	case p == nil && (m.EtcdDBPlaceholderID == "" || m.EtcdDBPlaceholderID == noEtcdDBPlaceholderID), p != nil && p.matchesMetadata(m):
 		return nil
 	case p == nil:
-		problem = fmt.Sprintf("was removed, but %s. To wipe this member, run: %s", dataLocationHint, d.shellCommandToMoveDataAside(etcdMemberDir, tmpDirName))
+		problem = fmt.Sprintf("was removed, but %s. To wipe this member, run: %s", dataLocationHint,
+			d.shellCommandToMoveDataAside(etcdMemberDir, tmpDirName))
 	default:
-		problem = fmt.Sprintf("is from another data directory or an earlier start, but %s. %s", dataLocationHint, d.adviceForCopiedEtcdDBFile(p))
+		problem = fmt.Sprintf("is from another data directory or an earlier start, but %s. %s", dataLocationHint,
+			d.adviceForCopiedEtcdDBFile(p))
 	}
-	return exit.Errorf(exit.WrongDataDir, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, etcdMemberDir), problem, d.shellCommandToKeepData())
+	return exit.Errorf(exit.WrongDataDir, "%s %s\nTo keep the previous data instead, run: %s",
+		path.Join(d.path, etcdMemberDir), problem, d.shellCommandToKeepData())
 }
 
 // adviceForCopiedEtcdDBFile returns the advice for a user who has copied member/snap/db from another data
@@ -76,7 +79,8 @@ func (d *Dir) shellCommandToReplaceData() string {
 // point and may contain the user's files.
 func (d *Dir) shellCommandToMoveDataAside(extra ...string) string {
 	aside := shellQuotePath(d.replacedDataPath(d.Metadata().EtcdDBPlaceholderID))
-	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", shellQuotePath(d.path, replacedDataDirName), aside, d.quotedDataPaths(extra...), aside)
+	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", shellQuotePath(d.path, replacedDataDirName), aside,
+		d.quotedDataPaths(extra...), aside)
 }
 
 // shellCommandToKeepData returns a shell command, for use in error messages, that lets the member start with
@@ -84,10 +88,12 @@ func (d *Dir) shellCommandToMoveDataAside(extra ...string) string {
 func (d *Dir) shellCommandToKeepData() string {
 	var steps []string
 	if _, err := d.fs.List(path.Join(d.path, etcdMemberDir)); err == nil {
-		steps = append(steps, fmt.Sprintf(`mv %s "$(mktemp -d %s)"`, shellQuotePath(d.path, etcdMemberDir), shellQuotePath(d.path, "member.XXXXXX")))
+		steps = append(steps, fmt.Sprintf(`mv %s "$(mktemp -d %s)"`, shellQuotePath(d.path, etcdMemberDir),
+			shellQuotePath(d.path, "member.XXXXXX")))
 	}
 	if id := d.Metadata().EtcdDBPlaceholderID; id != "" && id != noEtcdDBPlaceholderID {
-		steps = append(steps, "mkdir -p "+shellQuotePath(d.path, etcdSnapDir), fmt.Sprintf(`echo '{"id":%q}' > %s`, id, shellQuotePath(d.path, etcdSnapDir, etcdDBFileName)))
+		steps = append(steps, "mkdir -p "+shellQuotePath(d.path, etcdSnapDir),
+			fmt.Sprintf(`echo '{"id":%q}' > %s`, id, shellQuotePath(d.path, etcdSnapDir, etcdDBFileName)))
 	}
 	return strings.Join(steps, " && ")
 }

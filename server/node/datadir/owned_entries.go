@@ -29,7 +29,8 @@ func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error)
 // member created name and everything in it.
 func (d *Dir) pathsCreatedByMember(name string) (paths []string, createdAll bool) {
 	switch name {
-	case lockFileName, markerFileName, tempMarkerFileName, etcdSnapDir + "/" + etcdDBFileName + ".new", AutoTLSDirName + "/client", AutoTLSDirName + "/peer":
+	case lockFileName, markerFileName, tempMarkerFileName, etcdSnapDir + "/" + etcdDBFileName + ".new",
+		AutoTLSDirName + "/client", AutoTLSDirName + "/peer":
 		createdAll = true
 	case path.Join(etcdSnapDir, etcdDBFileName):
 		_, err := d.readEtcdDBPlaceholder()

@@ -60,7 +60,9 @@ var errNotEtcdDBPlaceholder = errors.New("the file is not MetaStore's placeholde
 // matchesMetadata reports whether this member/snap/db file is the one that the member last wrote, by
 // comparing its ID with the ID recorded in m.
 func (p *etcdDBPlaceholder) matchesMetadata(m MemberMetadata) bool {
-	if m.EtcdDBPlaceholderID == "" { // The MARKER file records no ID for member/snap/db, because an earlier release wrote it or the first start was interrupted.
+	// The MARKER file records no ID for member/snap/db, because an earlier release wrote it or the first start was
+	// interrupted.
+	if m.EtcdDBPlaceholderID == "" {
 		return p.ID == "" || p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
 	}
 	return p.ID == m.EtcdDBPlaceholderID || p.PreviousID == m.EtcdDBPlaceholderID

@@ -18,7 +18,8 @@ func TestPlaceholderFormats(t *testing.T) {
 		text + `{"id":"B","previous":"A","cluster_id":"c1","member_id":"a1","data_dir":"/data"}` + "\n": {"B", "A", "c1", "a1", "/data"},
 	} {
 		d := &Dir{fs: memdisk.New(1), path: "data"}
-		if err := errors.Join(d.fs.MkdirAll("data/member/snap"), disk.WriteFileAtomic(d.fs, "data/member/snap", "db", []byte(content))); err != nil {
+		if err := errors.Join(d.fs.MkdirAll("data/member/snap"),
+			disk.WriteFileAtomic(d.fs, "data/member/snap", "db", []byte(content))); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := d.readEtcdDBPlaceholder(); err != nil || *got != want {

@@ -32,8 +32,9 @@ func DataLostError(c *config.Config, member string) error {
 // the cluster, and is identified by its peer URLs.
 func joinExistingCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string) (MemberIdentity, error) {
 	if len(others) == 0 {
-		return MemberIdentity{}, exit.Errorf(exit.DataLost, "the data directory %s is empty, and --initial-cluster=%s names no other member "+
-			"to join (--initial-cluster-state=existing); restore the data, or list the other members", c.DataDir, c.InitialCluster)
+		return MemberIdentity{}, exit.Errorf(exit.DataLost,
+			"the data directory %s is empty, and --initial-cluster=%s names no other member "+
+				"to join (--initial-cluster-state=existing); restore the data, or list the other members", c.DataDir, c.InitialCluster)
 	}
 	var id MemberIdentity
 	err := pollClusterInfo(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
@@ -45,7 +46,9 @@ func joinExistingCluster(ctx context.Context, c *config.Config, dialer peer.Dial
 
 // pollClusterInfo repeatedly requests the cluster information from the other members and passes each response
 // to handle, until handle returns nil or an exit.Error.
-func pollClusterInfo(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, handle func(peer.ClusterInfo) error) error {
+func pollClusterInfo(
+	ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, handle func(peer.ClusterInfo) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for {
@@ -79,12 +82,15 @@ func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, ma
 	}
 	if len(others) == 0 {
 		return nil, exit.Errorf(exit.DataLost, "the data directory %s holds no state, and --initial-cluster=%s names no other member "+
-			"that could send it; list the other members, or remove this member from the cluster and add it again", c.DataDir, c.InitialCluster)
+			"that could send it; list the other members, or remove this member from the cluster and add it again",
+			c.DataDir, c.InitialCluster)
 	}
 	urls := map[uint64][]string{}
 	err = pollClusterInfo(ctx, c, dialer, others, func(info peer.ClusterInfo) error {
 		if info.ClusterID != marker.ClusterID {
-			return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to cluster %s, but the members in --initial-cluster belong to %s", c.DataDir, marker.ClusterID, info.ClusterID)
+			return exit.Errorf(exit.WrongDataDir,
+				"the data directory %s belongs to cluster %s, but the members in --initial-cluster belong to %s",
+				c.DataDir, marker.ClusterID, info.ClusterID)
 		}
 		for _, m := range info.Members {
 			id, err := strconv.ParseUint(m.ID, 16, 64)
@@ -123,7 +129,9 @@ func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, e
 			FeatureLevel: info.FeatureLevel, InitialFeatureLevel: min(info.InitialFeatureLevel, state.MaxSupportedFeatureLevel),
 		}, nil
 	}
-	return MemberIdentity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
+	return MemberIdentity{},
+		fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add",
+			info.ClusterID, strings.Join(own, ","))
 }
 
 // canRejoinWithoutData reports whether a member may start again with an empty data directory, given that it

@@ -57,7 +57,10 @@ func newDiscoveryClient(d config.DiscoveryConfig, id string, l *slog.Logger) (*d
 		return nil, err
 	}
 	prefix := path.Join(discoveryKeyPrefix, d.Token)
-	return &discoveryClient{client: c, keyPrefix: prefix, localMemberKey: path.Join(prefix, "members", id), requestTimeout: d.ClientConfig.RequestTimeout, log: l}, nil
+	return &discoveryClient{
+		client: c, keyPrefix: prefix, localMemberKey: path.Join(prefix, "members", id),
+		requestTimeout: d.ClientConfig.RequestTimeout, log: l,
+	}, nil
 }
 
 func (r *discoveryClient) close() {
@@ -81,7 +84,8 @@ func (r *discoveryClient) registerAndWaitForMembers(ctx context.Context, self st
 	}
 	view, err := r.readState(ctx)
 	for err == nil && len(view.registeredMembers) < view.expectedClusterSize {
-		r.log.Info("waiting for peers from discovery service", "cluster-size", view.expectedClusterSize, "found-peers", len(view.registeredMembers))
+		r.log.Info("waiting for peers from discovery service", "cluster-size", view.expectedClusterSize, "found-peers",
+			len(view.registeredMembers))
 		if err = r.waitForChange(ctx, view.rev); err == nil {
 			view, err = r.readState(ctx)
 		}

@@ -79,7 +79,10 @@ func TestOnlyAdministratorsManage(t *testing.T) {
 			t.Errorf("a read of the %s: %v", name, err)
 		}
 	}
-	for _, service := range []grpc.ServiceDesc{metastorepb.Keyspaces_ServiceDesc, metastorepb.Groups_ServiceDesc, metastorepb.Upgrades_ServiceDesc, metastorepb.Changes_ServiceDesc} {
+	for _, service := range []grpc.ServiceDesc{
+		metastorepb.Keyspaces_ServiceDesc, metastorepb.Groups_ServiceDesc, metastorepb.Upgrades_ServiceDesc,
+		metastorepb.Changes_ServiceDesc,
+	} {
 		for _, m := range service.Methods {
 			method := "/" + service.ServiceName + "/" + m.MethodName
 			wantRefused(t, method, client.Invoke(t.Context(), method, &emptypb.Empty{}, &emptypb.Empty{}))
@@ -143,7 +146,8 @@ func TestClientsCannotMakeThemselvesAdministrators(t *testing.T) {
 	for name, err := range map[string]error{
 		"an administrator's certificate": create(ctx, admin, "a"),
 		"root's certificate":             create(ctx, a.dialAs(a.clients, "root"), "b"),
-		"root's token":                   create(metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token.Token), client, "c"),
+		"root's token": create(metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token.Token),
+			client, "c"),
 	} {
 		if err != nil {
 			t.Errorf("%s: %v", name, err)

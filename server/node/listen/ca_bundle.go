@@ -76,7 +76,9 @@ func (a *caBundle) isTrustedClientCert(certs []*x509.Certificate) bool {
 	if a == nil || len(certs) == 0 {
 		return false
 	}
-	o := x509.VerifyOptions{Roots: a.currentPool(), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	o := x509.VerifyOptions{
+		Roots: a.currentPool(), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
 	for _, c := range certs[1:] {
 		o.Intermediates.AddCert(c)
 	}
@@ -106,7 +108,9 @@ func certPoolContains(pool *x509.CertPool, c *x509.Certificate) bool {
 
 // newServerTLSConfig returns the configuration for accepting connections. The certificate and the CA bundle are
 // reloaded on every handshake. adminCAs, if not nil, holds additional client CAs.
-func newServerTLSConfig(info *transport.TLSInfo, adminCAs *caBundle, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger) (*tls.Config, error) {
+func newServerTLSConfig(
+	info *transport.TLSInfo, adminCAs *caBundle, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger,
+) (*tls.Config, error) {
 	c, err := info.ServerConfig()
 	if err != nil {
 		return nil, err
@@ -124,7 +128,9 @@ func newServerTLSConfig(info *transport.TLSInfo, adminCAs *caBundle, protos []st
 		// ordinary clients that present a certificate from another CA.
 		adminCAs.verifyAllowedNames = c.VerifyPeerCertificate
 		c.ClientAuth, c.VerifyPeerCertificate = tls.RequestClientCert, nil
-		c.SessionTicketsDisabled = true // Disable session resumption, because a resumed session would reuse the client certificate of the original session.
+		// Disable session resumption, because a resumed session would reuse the client certificate of the original
+		// session.
+		c.SessionTicketsDisabled = true
 	} else if trusted == nil {
 		if fallbackCAs, err = x509.SystemCertPool(); err != nil {
 			return nil, err

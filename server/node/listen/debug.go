@@ -39,5 +39,6 @@ func (s *Servers) newClientHTTPHandler(api *rpc.Server) http.Handler {
 		registerTraceHandlers(mux)
 	}
 	mux.Handle("/", api.HTTPHandler())
-	return api.WithHostAndCORSChecks(api.RouteByHost(mux, s.grpcGateway), httpapi.HostAndCORSOptions{AllowedCORSOrigins: s.cfg.CORSOrigins, HostWhitelist: s.cfg.HostWhitelist})
+	return api.WithHostAndCORSChecks(api.RouteByHost(mux, s.grpcGateway),
+		httpapi.HostAndCORSOptions{AllowedCORSOrigins: s.cfg.CORSOrigins, HostWhitelist: s.cfg.HostWhitelist})
 }

@@ -75,7 +75,8 @@ func TestKeyspaceCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: ca}}); err != nil {
+	if _, err := s.Set(t.Context(),
+		&metastorepb.KeyspaceSetRequest{Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: ca}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := read(t, early); status.Code(err) != codes.Unavailable { // The client reconnects and is rejected.
@@ -84,7 +85,8 @@ func TestKeyspaceCA(t *testing.T) {
 	if answer := late(); !strings.Contains(answer, "503") {
 		t.Errorf("a put whose header came before the keyspace had an authority: %q", answer)
 	}
-	if r, err := pb.NewKVClient(m.tlsConn(t, "a."+keyspaceDomain, own)).Range(t.Context(), &pb.RangeRequest{Key: []byte("late")}); err != nil || r.Count != 0 {
+	if r, err := pb.NewKVClient(m.tlsConn(t, "a."+keyspaceDomain, own)).
+		Range(t.Context(), &pb.RangeRequest{Key: []byte("late")}); err != nil || r.Count != 0 {
 		t.Errorf("it has taken effect: %v, %v", r, err)
 	}
 
@@ -126,7 +128,8 @@ func (m *testMember) beginPut(t *testing.T, host string, c *tls.Config) (finish 
 	}
 	t.Cleanup(func() { _ = conn.Close() })
 	const body = `{"key": "bGF0ZQ=="}` // The key is "late" in base64.
-	if _, err := fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", host, len(body)); err != nil {
+	if _, err := fmt.Fprintf(conn,
+		"POST /v3/kv/put HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", host, len(body)); err != nil {
 		t.Fatal(err)
 	}
 	answers := textproto.NewReader(bufio.NewReader(conn))

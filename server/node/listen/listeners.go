@@ -67,7 +67,8 @@ func openEndpoint(c *config.Config, all *[]*listenEndpoint, u url.URL) (opened b
 		if err := checkSocketPath(u); err != nil {
 			return false, err
 		}
-		l, err := etcdtransport.NewListenerWithOpts(config.ListenAddress(u), u.Scheme, etcdtransport.WithSocketOpts(&c.SocketOptions), etcdtransport.WithSkipTLSInfoCheck(true))
+		l, err := etcdtransport.NewListenerWithOpts(config.ListenAddress(u), u.Scheme,
+			etcdtransport.WithSocketOpts(&c.SocketOptions), etcdtransport.WithSkipTLSInfoCheck(true))
 		if err != nil {
 			return false, err
 		}
@@ -130,7 +131,8 @@ func warnIgnoredTLS(c *config.Config, u url.URL) {
 		c.Logger.Warn("scheme is http or unix while key and cert files are present; ignoring key and cert files", "client-url", u.String())
 	}
 	if c.ClientTLS.ClientCertAuth {
-		c.Logger.Warn("scheme is http or unix while --client-cert-auth is enabled; ignoring client cert auth for this URL", "client-url", u.String())
+		c.Logger.Warn("scheme is http or unix while --client-cert-auth is enabled; ignoring client cert auth for this URL",
+			"client-url", u.String())
 	}
 }
 

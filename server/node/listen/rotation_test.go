@@ -74,7 +74,8 @@ func (r *rotation) trust(of ...*testCA) {
 		}
 		ca = append(ca, file...)
 	}
-	if _, err := r.admin.Set(r.t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: ca}}); err != nil {
+	if _, err := r.admin.Set(r.t.Context(),
+		&metastorepb.KeyspaceSetRequest{Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: ca}}); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -121,7 +122,9 @@ func TestRotateClientCA(t *testing.T) {
 		late := r.tlsConn(t, "a."+keyspaceDomain, r.config(old))
 		silent, err := pb.NewWatchClient(late).Watch(t.Context())
 		if err == nil {
-			err = silent.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
+			err = silent.Send(&pb.WatchRequest{
+				RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}},
+			})
 		}
 		if err == nil {
 			_, err = silent.Recv() // Receive the response that confirms the watch's creation.
@@ -242,9 +245,10 @@ func TestRotateBehindTheGateway(t *testing.T) {
 	for _, http2 := range []bool{false, true} {
 		config := r.config(first)
 		config.ServerName = "a." + keyspaceDomain
-		client := &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: http2, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "tcp", r.client)
-		}}}
+		client := &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: http2,
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return (&net.Dialer{}).DialContext(ctx, "tcp", r.client)
+			}}}
 		defer client.CloseIdleConnections()
 		post := func(path, body string) (*http.Response, error) {
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://a."+keyspaceDomain+path, strings.NewReader(body))

@@ -94,7 +94,8 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 		s.peerHTTPServers = append(s.peerHTTPServers, s.serveHTTPEndpoint(e, s.tlsConfigs.peerListenerConfig, &s.cfg.PeerTLS, peers)...)
 	}
 	for _, e := range s.metricsEndpoints {
-		s.clientHTTPServers = append(s.clientHTTPServers, s.serveHTTPEndpoint(e, s.tlsConfigs.metricsListenerConfig, &s.cfg.ClientTLS, api.MetricsHandler())...)
+		s.clientHTTPServers = append(s.clientHTTPServers,
+			s.serveHTTPEndpoint(e, s.tlsConfigs.metricsListenerConfig, &s.cfg.ClientTLS, api.MetricsHandler())...)
 	}
 	waitReady()
 	handler := s.newClientHTTPHandler(api)
@@ -159,7 +160,8 @@ func (s *Servers) serveClients(e *listenEndpoint, h http.Handler) {
 			l = m.Match(cmux.Any())
 		}
 		s.serveInBackground(m.Serve)
-		s.cfg.Logger.Info("serving client traffic insecurely; this is strongly discouraged!", "traffic", traffic, "address", e.listener.Addr().String())
+		s.cfg.Logger.Info("serving client traffic insecurely; this is strongly discouraged!", "traffic", traffic,
+			"address", e.listener.Addr().String())
 	}
 	if plainGRPC != nil {
 		s.serveInBackground(func() error { return s.grpcServer.Serve(plainGRPC) })
@@ -195,7 +197,9 @@ func (s *Servers) newHTTPErrorLogger() *log.Logger {
 }
 
 func (s *Servers) serveHTTP(l net.Listener, h http.Handler) *http.Server {
-	server := &http.Server{Handler: h, ReadHeaderTimeout: readHeaderTimeout, ErrorLog: s.newHTTPErrorLogger(), Protocols: new(http.Protocols)}
+	server := &http.Server{
+		Handler: h, ReadHeaderTimeout: readHeaderTimeout, ErrorLog: s.newHTTPErrorLogger(), Protocols: new(http.Protocols),
+	}
 	server.Protocols.SetHTTP1(true)
 	s.serveInBackground(func() error { return server.Serve(l) })
 	return server

@@ -53,7 +53,10 @@ func NewTLSConfigs(c *config.Config) (TLSConfigs, error) {
 		into   **tls.Config
 		protos []string
 	}{
-		{slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "", &c.ClientTLS, t.adminCAs, &t.clientListenerConfig, []string{protoHTTP2, protoHTTP1}},
+		{
+			slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "", &c.ClientTLS, t.adminCAs,
+			&t.clientListenerConfig, []string{protoHTTP2, protoHTTP1},
+		},
 		{c.ListenMetricsURLs, "", &c.ClientTLS, t.adminCAs, &t.metricsListenerConfig, []string{protoHTTP1}},
 		{c.ListenPeerURLs, "peer-", &c.PeerTLS, nil, &t.peerListenerConfig, []string{protoHTTP1}},
 	} {
@@ -79,7 +82,8 @@ func NewTLSConfigs(c *config.Config) (TLSConfigs, error) {
 // populateTLSConfig generates missing certificates and copies the shared TLS settings into the client and peer
 // configurations.
 func populateTLSConfig(c *config.Config) error {
-	if err := generateSelfSignedCert(c, "auto-tls", &c.ClientTLS, c.ClientAutoTLS, slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "client"); err != nil {
+	if err := generateSelfSignedCert(c, "auto-tls", &c.ClientTLS, c.ClientAutoTLS,
+		slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "client"); err != nil {
 		return err
 	}
 	if err := generateSelfSignedCert(c, "peer-auto-tls", &c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs, "peer"); err != nil {

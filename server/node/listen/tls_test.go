@@ -215,7 +215,9 @@ func TestClientCertificates(t *testing.T) {
 	old, early := a.issue("old", "old", expired), a.issue("early", "early", notYetValid)
 	other := a.issue("other", "other", forOtherHost)
 	foreign := stranger.issue("foreign", "good", nil)
-	serverOnly := a.issue("serverOnly", "good", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
+	serverOnly := a.issue("serverOnly", "good", func(c *x509.Certificate) {
+		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
+	})
 	m := startMember(t, func(c *config.Config) {
 		tls := &c.ClientTLS
 		tls.CertFile, tls.KeyFile, tls.TrustedCAFile, tls.ClientCertAuth = server.cert, server.key, a.file, true
@@ -387,12 +389,19 @@ func TestBadTLSFiles(t *testing.T) {
 		{"garbage", func(c *config.Config) { c.ClientTLS.CertFile = garbage }, []string{"--cert-file=" + garbage}},
 		{"another key", func(c *config.Config) { c.ClientTLS.KeyFile = other.key }, []string{"private key does not match"}},
 		{"garbage as CA", func(c *config.Config) { c.ClientTLS.TrustedCAFile = garbage }, []string{"--trusted-ca-file=" + garbage}},
-		{"no authority of administrators", func(c *config.Config) { c.AdminCAFile = missing }, []string{"--admin-trusted-ca-file=" + missing, "no such file"}},
-		{"half a client's pair", func(c *config.Config) { c.ClientTLS.ClientCertFile = good.cert }, []string{"--client-cert-file=" + good.cert, "both"}},
+		{
+			"no authority of administrators", func(c *config.Config) { c.AdminCAFile = missing },
+			[]string{"--admin-trusted-ca-file=" + missing, "no such file"},
+		},
+		{"half a client's pair", func(c *config.Config) {
+			c.ClientTLS.ClientCertFile = good.cert
+		}, []string{"--client-cert-file=" + good.cert, "both"}},
 		{"no peer's certificate", func(c *config.Config) {
 			c.ListenPeerURLs[0].Scheme, c.PeerTLS.CertFile, c.PeerTLS.KeyFile = "https", missing, good.key
 		}, []string{"--peer-cert-file=" + missing, "no such file"}},
-		{"TLS without files", func(c *config.Config) { c.ClientTLS.CertFile, c.ClientTLS.KeyFile = "", "" }, []string{"--cert-file, --key-file", "must be provided for client url"}},
+		{"TLS without files", func(c *config.Config) {
+			c.ClientTLS.CertFile, c.ClientTLS.KeyFile = "", ""
+		}, []string{"--cert-file, --key-file", "must be provided for client url"}},
 		{"metrics without files", func(c *config.Config) {
 			c.ClientTLS.CertFile, c.ClientTLS.KeyFile = "", ""
 			c.ListenClientURLs[0].Scheme = "http"

@@ -22,9 +22,11 @@ func newRaftGroupCollectors(g *driver.Groups) []prometheus.Collector {
 	return []prometheus.Collector{
 		counter("etcd_server_slow_apply_total", "The total number of slow apply requests (likely overloaded from slow disk).",
 			func(c driver.Stats) uint64 { return c.SlowApplyCount }),
-		counter("etcd_server_heartbeat_send_failures_total", "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
+		counter("etcd_server_heartbeat_send_failures_total",
+			"The total number of leader heartbeat send failures (likely overloaded from slow disk).",
 			func(c driver.Stats) uint64 { return c.LateHeartbeatCount }),
-		counter("etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests.",
+		counter("etcd_server_slow_read_indexes_total",
+			"The total number of pending read indexes not in sync with leader's or timed out read index requests.",
 			func(c driver.Stats) uint64 { return c.SlowReadIndexCount }),
 		counter("etcd_server_read_indexes_failed_total", "The total number of failed read indexes seen.",
 			func(c driver.Stats) uint64 { return c.FailedReadIndexCount }),
@@ -42,7 +44,8 @@ func newRaftGroupCollectors(g *driver.Groups) []prometheus.Collector {
 	}
 }
 
-var descGroupHasLeader = prometheus.NewDesc("metastore_group_has_leader", "Whether a Raft group has a leader (1) or not (0).", []string{"group"}, nil)
+var descGroupHasLeader = prometheus.NewDesc("metastore_group_has_leader",
+	"Whether a Raft group has a leader (1) or not (0).", []string{"group"}, nil)
 
 // groupLeaderCollector exports one has-leader gauge per Raft group.
 type groupLeaderCollector struct{ *driver.Groups }
@@ -57,6 +60,7 @@ func (g groupLeaderCollector) Collect(ch chan<- prometheus.Metric) {
 		if h.Status().LeaderID != 0 {
 			has = 1
 		}
-		ch <- prometheus.MustNewConstMetric(descGroupHasLeader, prometheus.GaugeValue, has, strconv.FormatUint(uint64(h.Machine().Group()), 10))
+		ch <- prometheus.MustNewConstMetric(descGroupHasLeader, prometheus.GaugeValue, has,
+			strconv.FormatUint(uint64(h.Machine().Group()), 10))
 	}
 }

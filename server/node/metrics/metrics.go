@@ -40,7 +40,10 @@ func New() *Metrics {
 	log, engine, lease, work, peers := newWALMetrics(), newEngineMetrics(), newLeaseMetrics(), newDriverMetrics(), newPeerMetrics()
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	for _, part := range [][]prometheus.Collector{log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(), newFileDescriptorMetrics(), newAlwaysZeroEtcdMetrics()} {
+	for _, part := range [][]prometheus.Collector{
+		log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(),
+		newFileDescriptorMetrics(), newAlwaysZeroEtcdMetrics(),
+	} {
 		r.MustRegister(part...)
 	}
 	scrub := newScrubMetrics()
@@ -68,7 +71,9 @@ func newGauge(name, help string) prometheus.Gauge {
 
 // newHistogram returns a histogram with exponential buckets that begin at start and double.
 func newHistogram(name, help string, start float64, buckets int) prometheus.Histogram {
-	return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, 2, buckets)})
+	return prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, 2, buckets),
+	})
 }
 
 // newFileDescriptorMetrics returns gauges that read the file descriptor usage and limit on each scrape.

@@ -53,9 +53,15 @@ func newPeerMetrics() *peerMetrics {
 func newSnapshotTransferMetrics(verb, nouns, label string) snapshotTransferMetrics {
 	name, labels := "etcd_network_snapshot_"+verb, []string{label}
 	return snapshotTransferMetrics{
-		successesTotal:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_success", Help: "Total number of successful snapshot " + nouns + "."}, labels),
-		failuresTotal:     prometheus.NewCounterVec(prometheus.CounterOpts{Name: name + "_failures", Help: "Total number of snapshot " + verb + " failures."}, labels),
-		inflightTransfers: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name + "_inflights_total", Help: "Number of snapshot " + nouns + " in progress."}, labels),
+		successesTotal: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: name + "_success", Help: "Total number of successful snapshot " + nouns + ".",
+		}, labels),
+		failuresTotal: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: name + "_failures", Help: "Total number of snapshot " + verb + " failures.",
+		}, labels),
+		inflightTransfers: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: name + "_inflights_total", Help: "Number of snapshot " + nouns + " in progress.",
+		}, labels),
 		transferDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: name + "_total_duration_seconds", Help: "The duration of successful snapshot " + nouns + ".",
 			Buckets: prometheus.ExponentialBuckets(0.1, 2, 10),
@@ -83,7 +89,9 @@ func (m snapshotTransferMetrics) recordTransferStart(id string) (done func(error
 }
 
 func (m *peerMetrics) collectors() []prometheus.Collector {
-	own := []prometheus.Collector{m.activePeers, m.disconnectsTotal, m.sentBytes, m.receivedBytes, m.sendFailures, m.receiveFailures, m.roundTripDuration}
+	own := []prometheus.Collector{
+		m.activePeers, m.disconnectsTotal, m.sentBytes, m.receivedBytes, m.sendFailures, m.receiveFailures, m.roundTripDuration,
+	}
 	return append(append(own, m.snapshotSends.collectors()...), m.snapshotReceives.collectors()...)
 }
 
@@ -94,7 +102,8 @@ func (m *peerMetrics) ForPeer(id uint64) peer.PeerObserver {
 	other := strconv.FormatUint(id, 16)
 	return &peerObserver{
 		metrics: m, peerID: other,
-		sentBytes: m.sentBytes.WithLabelValues(other), receivedBytes: m.receivedBytes.WithLabelValues(other), roundTripDuration: m.roundTripDuration.WithLabelValues(other),
+		sentBytes: m.sentBytes.WithLabelValues(other), receivedBytes: m.receivedBytes.WithLabelValues(other),
+		roundTripDuration: m.roundTripDuration.WithLabelValues(other),
 	}
 }
 

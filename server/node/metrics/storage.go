@@ -40,12 +40,16 @@ type engineMetrics struct {
 
 func newEngineMetrics() engineMetrics {
 	return engineMetrics{
-		commitDuration: newHistogram("etcd_disk_backend_commit_duration_seconds", "The latency distributions of batch commits in the storage engine.", 0.001, 14),
-		commitWriteDuration: newHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds", "The latency distributions of the write phase of a "+
-			"commit, which in MetaStore is the whole commit.", 0.001, 14),
-		defragDuration:   newHistogram("etcd_disk_backend_defrag_duration_seconds", "The latency distribution of backend defragmentation.", 0.1, 13),
-		defragInProgress: newGauge("etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not."),
-		openSnapshots:    newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open storage engine snapshots."),
+		commitDuration: newHistogram("etcd_disk_backend_commit_duration_seconds",
+			"The latency distributions of batch commits in the storage engine.", 0.001, 14),
+		commitWriteDuration: newHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds",
+			"The latency distributions of the write phase of a "+
+				"commit, which in MetaStore is the whole commit.", 0.001, 14),
+		defragDuration: newHistogram("etcd_disk_backend_defrag_duration_seconds",
+			"The latency distribution of backend defragmentation.", 0.1, 13),
+		defragInProgress: newGauge("etcd_disk_defrag_inflight",
+			"Whether or not defrag is active on the member. 1 means active, 0 means not."),
+		openSnapshots: newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open storage engine snapshots."),
 	}
 }
 

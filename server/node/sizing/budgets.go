@@ -31,7 +31,8 @@ func New(c *config.Config) *ResourceBudgets { return &ResourceBudgets{cfg: c} }
 func (s *ResourceBudgets) DetectVolumeSize() {
 	v, err := disk.VolumeOf(s.cfg.DataDir)
 	if err != nil {
-		s.cfg.Logger.Warn("failed to determine the volume size; the quota and the WAL limits are not adjusted to it", "data-dir", s.cfg.DataDir, "error", err)
+		s.cfg.Logger.Warn("failed to determine the volume size; the quota and the WAL limits are not adjusted to it",
+			"data-dir", s.cfg.DataDir, "error", err)
 	}
 	s.volumeSize = volumeSize(v.SizeBytes)
 }
@@ -73,8 +74,10 @@ func (s *ResourceBudgets) RaftLogLimits(groups int) driver.LogLimits {
 // engine. A response is in memory twice while it is being encoded. The rest of the heap is for the key index,
 // connections and the garbage collector. Without a heap limit, each kind of data uses its default budget.
 const (
-	requestBudgetHeapDivisor     = 16
-	proposalBudgetHeapDivisor    = 8 // The proposal budget is larger than the request budget, because it also covers small requests, which the request budget ignores.
+	requestBudgetHeapDivisor = 16
+	// The proposal budget is larger than the request budget, because it also covers small requests, which the request
+	// budget ignores.
+	proposalBudgetHeapDivisor    = 8
 	responseBudgetHeapDivisor    = 4
 	watchSendBufferHeapDivisor   = 16
 	watchReplayBufferHeapDivisor = 16
@@ -89,7 +92,8 @@ const maxRequestBudgetBytes = 256 << 20
 // InFlightRequestBudgetBytes returns how much memory large in-flight requests may use in total, or 0 to
 // select the default of package rpc.
 func (s *ResourceBudgets) InFlightRequestBudgetBytes() int64 {
-	return s.volumeSize.capBudgetByVolumeSize(min(s.cfg.HeapLimitBytes/requestBudgetHeapDivisor, maxRequestBudgetBytes), requestBudgetVolumeSizeDivisor)
+	return s.volumeSize.capBudgetByVolumeSize(min(s.cfg.HeapLimitBytes/requestBudgetHeapDivisor, maxRequestBudgetBytes),
+		requestBudgetVolumeSizeDivisor)
 }
 
 // UnreadResponseBudgetBytes returns how much memory the responses that clients have not read yet may use in
@@ -101,7 +105,8 @@ func (s *ResourceBudgets) UnreadResponseBudgetBytes() int64 {
 // PendingProposalBudgetBytes returns how much memory each Raft group's pending proposals may use, given the
 // number of groups, or 0 to select the default of package driver.
 func (s *ResourceBudgets) PendingProposalBudgetBytes(groups int) int {
-	return int(s.volumeSize.capBudgetByVolumeSize(min(s.cfg.HeapLimitBytes/proposalBudgetHeapDivisor, maxRequestBudgetBytes), proposalBudgetVolumeSizeDivisor)) / groups
+	return int(s.volumeSize.capBudgetByVolumeSize(min(s.cfg.HeapLimitBytes/proposalBudgetHeapDivisor, maxRequestBudgetBytes),
+		proposalBudgetVolumeSizeDivisor)) / groups
 }
 
 // MaxWriteResponseBytes returns the maximum size of the response to a write, or 0 for the default of package

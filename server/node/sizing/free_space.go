@@ -36,7 +36,8 @@ func (s *ResourceBudgets) CheckFreeSpace(bytes int64) error {
 	if err != nil {
 		return nil // Skip the check if the free space is unknown, for example on an unsupported OS.
 	}
-	if reserve := min(v.SizeBytes/minFreeSpaceVolumeSizeDivisor, maxRequiredFreeSpaceBytes); v.SizeBytes > 0 && v.FreeBytes-bytes < reserve {
+	if reserve := min(v.SizeBytes/minFreeSpaceVolumeSizeDivisor, maxRequiredFreeSpaceBytes); v.SizeBytes > 0 &&
+		v.FreeBytes-bytes < reserve {
 		return fmt.Errorf("the volume has too little free space for a snapshot in addition to the data that it replaces: %s of %s "+
 			"are free; delete keys and compact, replace this member, or expand the volume",
 			humanize.IBytes(uint64(v.FreeBytes)), humanize.IBytes(uint64(v.SizeBytes)))

@@ -86,7 +86,8 @@ func TestQuotaIsLoweredToTheVolume(t *testing.T) {
 		b := ResourceBudgets{cfg: &conf, volumeSize: c.volume}
 		b.LowerQuotaToFitVolume()
 		if conf.QuotaBackendBytes != c.want || strings.Contains(out.String(), "level=WARN") != (c.want != c.quota) {
-			t.Errorf("%s, volume %d MiB, quota %d: got %d, want %d; log %q", c.engine, c.volume/mib, c.quota, conf.QuotaBackendBytes, c.want, out.String())
+			t.Errorf("%s, volume %d MiB, quota %d: got %d, want %d; log %q", c.engine, c.volume/mib, c.quota,
+				conf.QuotaBackendBytes, c.want, out.String())
 		}
 	}
 }

@@ -56,7 +56,8 @@ func (s *Storage) Recover() error {
 		return exit.Errorf(exit.DataCorrupt, "the marker file contains an invalid cluster or member ID: %w", err)
 	}
 	if got := s.FirstGroup.initialStateMachine.ClusterID(); got != 0 && got != cluster {
-		return exit.Errorf(exit.WrongDataDir, "the data directory %s is marked as cluster %s, but its engine holds cluster %x", s.opts.Config.DataDir, m.ClusterID, got)
+		return exit.Errorf(exit.WrongDataDir,
+			"the data directory %s is marked as cluster %s, but its engine holds cluster %x", s.opts.Config.DataDir, m.ClusterID, got)
 	}
 	if err := s.RecordFeatureLevel(s.FirstGroup.initialStateMachine.FeatureLevel()); err != nil {
 		return err
@@ -70,7 +71,9 @@ func (s *Storage) RecordFeatureLevel(l state.FeatureLevel) error {
 	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		if m.FeatureLevel < int(l) {
 			m.FeatureLevel = int(l)
-			if l > m.InitialFeatureLevel { // Log only if this is an upgrade. A new cluster that reaches its initial feature level has no older version to roll back to.
+			// Log only if this is an upgrade. A new cluster that reaches its initial feature level has no older version
+			// to roll back to.
+			if l > m.InitialFeatureLevel {
 				s.opts.Config.Logger.Info("older versions can no longer use this data directory", "format", m.FeatureLevel)
 			}
 		}

@@ -59,7 +59,8 @@ func (s *Storage) ForceNewCluster() (err error) {
 	}
 	if len(machines) > 1 {
 		marker := s.DataDir.Metadata()
-		marker.ForceNewClusterPending, marker.ForceNewClusterToken = true, cmp.Or(s.opts.Config.ForceNewClusterToken, marker.ForceNewClusterToken)
+		marker.ForceNewClusterPending, marker.ForceNewClusterToken =
+			true, cmp.Or(s.opts.Config.ForceNewClusterToken, marker.ForceNewClusterToken)
 		if err := s.DataDir.WriteMetadata(marker); err != nil {
 			return err
 		}
@@ -97,7 +98,8 @@ func (s *Storage) replayGroupLogForForceNewCluster(m *state.Machine, self uint64
 		return err
 	}
 	if m.IsMemberRemoved(self) {
-		return exit.Errorf(exit.MemberRemoved, "--force-new-cluster: member %x was removed from group %d; use another member", self, m.Group())
+		return exit.Errorf(exit.MemberRemoved,
+			"--force-new-cluster: member %x was removed from group %d; use another member", self, m.Group())
 	}
 	return nil
 }
@@ -146,8 +148,10 @@ func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state
 				"deleted and can be undeleted, without its settings, for a day or until the member needs the space",
 				"keyspace", k.Info().Name, "id", k.ID(), "group", m.Group())
 			if old := findReplacedKeyspace(k.ID(), first, others); old != nil {
-				s.opts.Config.Logger.Warn("this member missed that a new keyspace replaced an old one; the old keyspace stays in service and "+
-					"may lack the latest writes; undelete the new one under another name, export it, and restore the old one from that file",
+				s.opts.Config.Logger.Warn(
+					"this member missed that a new keyspace replaced an old one; the old keyspace stays in service and "+
+						"may lack the latest writes; undelete the new one under another name, export it, "+
+						"and restore the old one from that file",
 					"keyspace", old.Info().Name, "old-id", old.ID(), "new-id", k.ID())
 			}
 		}
@@ -184,7 +188,9 @@ func raiseFeatureLevel(m *state.Machine) error {
 		ids = append(ids, member.ID)
 	}
 	index, term := m.AppliedIndexAndTerm()
-	out, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, ids)}}})
+	out, err := m.Apply([]state.Entry{
+		{Index: index + 1, Term: term, Commands: []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, ids)}},
+	})
 	if err == nil {
 		err = out.EntryResults[0].CommandResults[0].Err
 	}
@@ -204,7 +210,9 @@ func (s *Storage) forceSingleMemberGroup(m *state.Machine, self uint64) error {
 	index, term := m.AppliedIndexAndTerm()
 	hard := log.HardState()
 	hard.Commit = &index
-	if err := s.WAL.Append([]wal.Write{{GroupID: log.ID(), ResetTo: &wal.Position{Index: index, Term: term}, HardState: hard}}); err != nil {
+	if err := s.WAL.Append([]wal.Write{
+		{GroupID: log.ID(), ResetTo: &wal.Position{Index: index, Term: term}, HardState: hard},
+	}); err != nil {
 		return err
 	}
 	s.opts.Config.Logger.Warn("forced a new cluster with this member as its only member",

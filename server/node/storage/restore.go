@@ -78,7 +78,8 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err := dir.Close(); err != nil {
 		return err
 	}
-	c.Logger.Info("restored", "file", o.SnapshotPath, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.RevisionBumpAmount), "keyspaces", 1+len(o.AdditionalKeyspaces),
+	c.Logger.Info("restored", "file", o.SnapshotPath, "data-dir", c.DataDir, "revision",
+		contents.Revision+int64(o.RevisionBumpAmount), "keyspaces", 1+len(o.AdditionalKeyspaces),
 		"cluster-id", dir.Metadata().ClusterID)
 	return nil
 }
@@ -89,8 +90,9 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 // empty.
 func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity) error {
 	m := datadir.MemberMetadata{
-		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: s.opts.Config.StorageEngine, InitialClusterToken: s.opts.Config.InitialClusterToken,
-		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
+		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: s.opts.Config.StorageEngine,
+		InitialClusterToken: s.opts.Config.InitialClusterToken,
+		ClusterID:           strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
 		RestoreInProgress: true, InitialFeatureLevel: min(id.InitialFeatureLevel, cmp.Or(o.MaxFeatureLevel, id.InitialFeatureLevel)),
 	}
 	if len(o.AdditionalKeyspaces) > 0 {
@@ -123,7 +125,9 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 
 // importSnapshot copies the snapshot into an engine, makes it durable, and writes an index checkpoint for the
 // first start. It returns the ID of the restored cluster.
-func (s *Storage) importSnapshot(ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity) (uint64, error) {
+func (s *Storage) importSnapshot(
+	ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity,
+) (uint64, error) {
 	rev, err := file.CopyToEngine(ctx, e, state.FirstGroup.Prefix(), o.RevisionBumpAmount, s.FirstGroup.Engines.WriteCheckpoint)
 	if err != nil {
 		return 0, err

@@ -12,7 +12,8 @@ import (
 // decompressed to a temporary file, preferably on the data directory's volume, because a container may have
 // no other writable volume.
 func (o RestoreOptions) openDefaultKeyspaceSnapshot(ctx context.Context, dataDir string) (*etcdsnap.File, error) {
-	return etcdsnap.OpenMaybeCompressed(ctx, o.SnapshotPath, o.HashCheck, closestExistingDir(dataDir), os.TempDir(), filepath.Dir(o.SnapshotPath))
+	return etcdsnap.OpenMaybeCompressed(ctx, o.SnapshotPath, o.HashCheck, closestExistingDir(dataDir), os.TempDir(),
+		filepath.Dir(o.SnapshotPath))
 }
 
 // closestExistingDir returns dir, or the closest of its parents that exists.

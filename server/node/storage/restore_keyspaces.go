@@ -73,7 +73,8 @@ func (s *Storage) importKeyspaces(ctx context.Context, e engine.Engine, o Restor
 // warnMissingLeases warns about keys whose lease is not in the snapshot.
 func (s *Storage) warnMissingLeases(file *etcdsnap.File, keyspace string) {
 	if keys := file.MissingLeaseKeyCount(); keys > 0 {
-		s.opts.Config.Logger.Warn("the leases of some keys are missing from the snapshot; these keys are restored without a lease and will not expire",
+		s.opts.Config.Logger.Warn(
+			"the leases of some keys are missing from the snapshot; these keys are restored without a lease and will not expire",
 			"keys", keys, "keyspace", keyspace)
 	}
 }

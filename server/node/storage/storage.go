@@ -71,11 +71,15 @@ func (s *Storage) Open() error {
 // openWALAndFirstGroupEngine opens the WAL and the engine of the first group.
 func (s *Storage) openWALAndFirstGroupEngine() (e engine.Engine, err error) {
 	c := s.opts.Config
-	s.WAL, err = wal.Open(wal.Options{FS: s.DataDir.FS(), Dir: s.DataDir.WALPath(), SegmentSizeBytes: s.opts.ResourceBudgets.WALSegmentBytes(), Logger: c.Logger, Observer: s.opts.Metrics.WALObserver})
+	s.WAL, err = wal.Open(wal.Options{
+		FS: s.DataDir.FS(), Dir: s.DataDir.WALPath(), SegmentSizeBytes: s.opts.ResourceBudgets.WALSegmentBytes(),
+		Logger: c.Logger, Observer: s.opts.Metrics.WALObserver,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("open the WAL: %w", err)
 	}
-	s.FirstGroup.Engines, e, err = raftgroup.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(state.FirstGroup), s.newEngineOpener(state.FirstGroup))
+	s.FirstGroup.Engines, e, err = raftgroup.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(state.FirstGroup),
+		s.newEngineOpener(state.FirstGroup))
 	return e, err
 }
 
@@ -97,8 +101,9 @@ func (s *Storage) stateMachineOptions(e engine.Engine) state.Options {
 	// Simple auth tokens are kept only in memory, so every start begins with an empty token store.
 	tokens := auth.NewSimpleTokenStore(time.Duration(s.opts.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
 	return state.Options{
-		Engine: e, Group: state.FirstGroup, AuthTokens: tokens, LeaseObserver: s.opts.Metrics.LeaseObserver, OnCheckpointLoad: s.logIndexCheckpointLoad,
-		HashCompactions: s.opts.Config.FeatureGates.Enabled(config.CompactHashCheck),
+		Engine: e, Group: state.FirstGroup, AuthTokens: tokens, LeaseObserver: s.opts.Metrics.LeaseObserver,
+		OnCheckpointLoad: s.logIndexCheckpointLoad,
+		HashCompactions:  s.opts.Config.FeatureGates.Enabled(config.CompactHashCheck),
 	}
 }
 
@@ -119,7 +124,10 @@ func (s *Storage) newEngineOpener(id state.GroupID) engine.Opener {
 	c := s.opts.Config
 	var base engine.Opener = memory.Opener{FS: s.DataDir.FS(), Logger: c.Logger}
 	if c.StorageEngine == config.EngineRocksDB {
-		base = rocksdb.Opener{Options: c.RocksDBOptions, VolumeBytes: s.opts.ResourceBudgets.VolumeBytes(), Logger: slog.New(rocksDBLogFilter{c.Logger.Handler()}), Budget: s.opts.RocksDBBudget}
+		base = rocksdb.Opener{
+			Options: c.RocksDBOptions, VolumeBytes: s.opts.ResourceBudgets.VolumeBytes(),
+			Logger: slog.New(rocksDBLogFilter{c.Logger.Handler()}), Budget: s.opts.RocksDBBudget,
+		}
 	}
 	base = engine.WithObserver(base, s.opts.Metrics.EngineObserver)
 	if s.opts.WrapEngineOpener != nil {

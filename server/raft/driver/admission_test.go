@@ -21,7 +21,8 @@ func TestAdmittedMemberNeverVotesTwice(t *testing.T) {
 		}
 		d.attachTransport(&noPeers{}, nil)
 		d.ReceiveMessage(&raftpb.Message{
-			Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &term, Index: proto.Uint64(9), LogTerm: proto.Uint64(3),
+			Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &term,
+			Index: proto.Uint64(9), LogTerm: proto.Uint64(3),
 		})
 		if err := d.stepRaft(false); err != nil {
 			t.Fatal(err)

@@ -71,7 +71,9 @@ func TestHeartbeatsWhileAnotherGroupAppends(t *testing.T) {
 		}
 	}
 	entry := &raftpb.Entry{Index: proto.Uint64(2), Term: proto.Uint64(2)}
-	ask(raftpb.MsgApp, raftpb.MsgAppResp, &raftpb.Message{Index: proto.Uint64(1), LogTerm: proto.Uint64(1), Entries: []*raftpb.Entry{entry}, Commit: proto.Uint64(1)})
+	ask(raftpb.MsgApp, raftpb.MsgAppResp, &raftpb.Message{
+		Index: proto.Uint64(1), LogTerm: proto.Uint64(1), Entries: []*raftpb.Entry{entry}, Commit: proto.Uint64(1),
+	})
 	l.hangs.Store(true)
 	for range 3 {
 		ask(raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, &raftpb.Message{Commit: proto.Uint64(2)})

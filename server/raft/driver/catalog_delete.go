@@ -150,7 +150,9 @@ func (cat *Catalog) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) s
 // SoftDeletedKeyspaces lists the soft-deleted keyspaces in the order of their deletion.
 func (cat *Catalog) SoftDeletedKeyspaces() (all []raftgroup.SoftDeletedKeyspace) {
 	for _, k := range cat.machine().SoftDeletedKeyspaces() {
-		r := raftgroup.SoftDeletedKeyspace{KeyspaceInfo: *k.Info(), PurgeAt: time.UnixMilli(k.Info().DeletedAtUnixMillis).Add(SoftDeleteRetention)}
+		r := raftgroup.SoftDeletedKeyspace{
+			KeyspaceInfo: *k.Info(), PurgeAt: time.UnixMilli(k.Info().DeletedAtUnixMillis).Add(SoftDeleteRetention),
+		}
 		if d := cat.groups.driverForKeyspace(k); d != nil {
 			m := d.stateMachine.Load()
 			stored := m.SoftDeletedKeyspaceByID(k.ID())

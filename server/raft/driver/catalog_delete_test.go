@@ -32,7 +32,9 @@ func newDriverWithSecondGroup(t *testing.T) *Driver {
 	}
 	d.Start(&noPeers{}, nil)
 	t.Cleanup(d.Close)
-	for _, c := range []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2)} {
+	for _, c := range []state.Command{
+		state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2),
+	} {
 		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +75,8 @@ func newGroupDriver(t *testing.T, d *Driver, i state.GroupInfo) (*Driver, error)
 func TestLateDeletionSparesUndeletedKeyspace(t *testing.T) {
 	d := newDriverWithSecondGroup(t)
 	groups, caller := d.cfg.Groups, auth.Identity{}
-	if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+	if err := d.proposeAndCheckResult(t.Context(),
+		state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 		t.Fatal(err)
 	}
 	k, err := groups.catalog.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
@@ -120,14 +123,18 @@ func TestSoftDeletedKeyspacesExpire(t *testing.T) {
 		if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand(name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.proposeAndCheckResult(t.Context(), state.NewSoftDeleteKeyspaceCommand(d.Machine().KeyspaceByName(name).ID(), 1, clock.Now().Add(-age))); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(),
+			state.NewSoftDeleteKeyspaceCommand(d.Machine().KeyspaceByName(name).ID(), 1, clock.Now().Add(-age))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, step := range []struct {
 		later time.Duration
 		left  int
-	}{{0, 3}, {minSoftDeleteAgeBeforePurge - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1}, {day - 9*time.Hour, 1}, {time.Hour, 0}} {
+	}{
+		{0, 3}, {minSoftDeleteAgeBeforePurge - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1},
+		{day - 9*time.Hour, 1}, {time.Hour, 0},
+	} {
 		clock.ahead.Add(int64(step.later))
 		for range 3 {
 			if _, err := d.cfg.Groups.Catalog().PurgeSoftDeleted(t.Context(), false); err != nil {
@@ -153,10 +160,12 @@ func TestFutureDatedDeletionExpires(t *testing.T) {
 		name  string
 		ahead time.Duration
 	}{{"ahead", 365 * SoftDeleteRetention}, {"young", 0}} {
-		if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand(step.name, state.KeyspaceSettings{}, false)); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(),
+			state.NewCreateKeyspaceCommand(step.name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.proposeAndCheckResult(t.Context(), state.NewSoftDeleteKeyspaceCommand(d.Machine().KeyspaceByName(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(),
+			state.NewSoftDeleteKeyspaceCommand(d.Machine().KeyspaceByName(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
 			t.Fatal(err)
 		}
 		if ended, err := d.cfg.Groups.Catalog().PurgeSoftDeleted(t.Context(), false); ended || err != nil {
@@ -214,7 +223,8 @@ func TestDeletionRacesWithImport(t *testing.T) {
 	if err := groups.catalog.finishKeyspaceImport(t.Context(), caller, k, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.proposeAndCheckResult(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || d.Machine().KeyspaceByName("one") == nil {
+	if err := d.proposeAndCheckResult(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) ||
+		d.Machine().KeyspaceByName("one") == nil {
 		t.Errorf("the late deletion: %v; want that it fails, and that the keyspace stays", err)
 	}
 }
@@ -227,7 +237,8 @@ func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDriverWithSecondGroup(t)
 			groups := d.cfg.Groups
-			if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+			if err := d.proposeAndCheckResult(t.Context(),
+				state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 				t.Fatal(err)
 			}
 			k, err := groups.catalog.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
@@ -235,7 +246,8 @@ func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
 				t.Fatal(err)
 			}
 			groups.DriverByID(2).raftGroup.Proposals.Stop()
-			if _, err := groups.catalog.deleteKeyspace(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, raftgroup.ErrStopped) {
+			if _, err := groups.catalog.deleteKeyspace(t.Context(), auth.Identity{}, k.ID(),
+				keptSince); !errors.Is(err, raftgroup.ErrStopped) {
 				t.Errorf("got %v, want %v", err, raftgroup.ErrStopped)
 			}
 		})

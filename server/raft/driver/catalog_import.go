@@ -87,14 +87,16 @@ func (cat *Catalog) AbortOrphanedImports(ctx context.Context) error {
 			last = now
 		}
 		lastActive[k.ID()] = last
-		if active.mayBeImportingKeyspace(k.Info().Name) || active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !cat.isRestoreInFinalPhase(k) {
+		if active.mayBeImportingKeyspace(k.Info().Name) ||
+			active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !cat.isRestoreInFinalPhase(k) {
 			continue
 		}
 		// Aborting the import deletes the keyspace from the cluster's catalog. The leader of the Raft group
 		// that stores the keyspace then removes its data.
 		err := cat.first().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
 		if err == nil && k.Stage().IsDuplicate() {
-			cat.first().cfg.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged", "keyspace", k.Info().Name)
+			cat.first().cfg.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged",
+				"keyspace", k.Info().Name)
 		} else if err == nil {
 			cat.first().cfg.Logger.Warn("deleted a keyspace whose import did not finish", "keyspace", k.Info().Name)
 		} else if !errors.Is(err, state.ErrKeyspaceNotFound) {

@@ -51,13 +51,17 @@ func TestAbortOrphanedImports(t *testing.T) {
 			d.cfg.Runtime = clock
 			d.Start(&fixedResponsePeers{answer: c.response}, nil)
 			defer d.Close()
-			if err := d.proposeAndCheckResult(t.Context(), state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1})); err != nil {
+			if err := d.proposeAndCheckResult(t.Context(),
+				state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1})); err != nil {
 				t.Fatal(err)
 			}
-			if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, true)); err != nil {
+			if err := d.proposeAndCheckResult(t.Context(),
+				state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, true)); err != nil {
 				t.Fatal(err)
 			}
-			peer := state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}, MaxLearners: 1}
+			peer := state.MemberChange{
+				Kind: state.AddLearner, Member: state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}, MaxLearners: 1,
+			}
 			if _, err := d.ChangeMembers(t.Context(), peer); err != nil {
 				t.Fatal(err)
 			}

@@ -130,7 +130,8 @@ func (cat *Catalog) MoveKeyspace(ctx context.Context, caller auth.Identity, name
 			if err := first.ReadBarrier(ctx); err != nil {
 				return err
 			}
-			if c := cat.machine().KeyspaceByOriginalID(origin); c != nil && c.ID() == source && cat.machine().ReplacementKeyspace(source) == nil {
+			if c := cat.machine().KeyspaceByOriginalID(origin); c != nil && c.ID() == source &&
+				cat.machine().ReplacementKeyspace(source) == nil {
 				return cat.fetchMoveError(ctx, source)
 			}
 		}
@@ -164,7 +165,10 @@ func (cat *Catalog) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest
 		}
 		return err
 	}
-	m := &keyspaceMove{catalog: cat, caller: r.Caller, source: cat.groups.lookupKeyspaceInOwningGroup(cat.machine().KeyspaceByID(r.KeyspaceID)), target: cat.machine().ReplacementKeyspace(r.KeyspaceID)}
+	m := &keyspaceMove{
+		catalog: cat, caller: r.Caller, source: cat.groups.lookupKeyspaceInOwningGroup(cat.machine().KeyspaceByID(r.KeyspaceID)),
+		target: cat.machine().ReplacementKeyspace(r.KeyspaceID),
+	}
 	d.workerWG.Add(1)
 	go func() {
 		defer d.workerWG.Done()
@@ -350,5 +354,6 @@ func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChun
 // raftTermOffsetAfterMove returns the offset to add to the target group's Raft term in responses, so that the
 // keyspace's clients do not see the term decrease after the move.
 func (m *keyspaceMove) raftTermOffsetAfterMove() uint64 {
-	return state.ComputeRaftTermOffset(m.sourceDriver.Status().Term+m.catalog.groups.CatalogEntry(m.source).RaftTermOffset, m.targetDriver.Status().Term)
+	return state.ComputeRaftTermOffset(m.sourceDriver.Status().Term+m.catalog.groups.CatalogEntry(m.source).RaftTermOffset,
+		m.targetDriver.Status().Term)
 }

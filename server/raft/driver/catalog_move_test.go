@@ -15,11 +15,15 @@ func TestCopyRounds(t *testing.T) {
 		rounds int
 		err    error
 	}{
-		"nobody writes":                      {func(int, float64) int { return 0 }, 2, nil},
-		"as fast as the copy with pauses":    {func(n int, share float64) int { return int(float64(n) / 5 / share) }, 9, nil},
-		"a little slower than the copy":      {func(n int, share float64) int { return int(float64(n) * 0.7 / share) }, 34, nil},
-		"as fast as the copy without pauses": {func(n int, share float64) int { return int(float64(n) / share) }, 6, errKeyspaceTooBusyToMove},
-		"faster":                             {func(n int, share float64) int { return int(float64(n) * 2 / share) }, 6, errKeyspaceTooBusyToMove},
+		"nobody writes":                   {func(int, float64) int { return 0 }, 2, nil},
+		"as fast as the copy with pauses": {func(n int, share float64) int { return int(float64(n) / 5 / share) }, 9, nil},
+		"a little slower than the copy":   {func(n int, share float64) int { return int(float64(n) * 0.7 / share) }, 34, nil},
+		"as fast as the copy without pauses": {func(n int, share float64) int {
+			return int(float64(n) / share)
+		}, 6, errKeyspaceTooBusyToMove},
+		"faster": {func(n int, share float64) int {
+			return int(float64(n) * 2 / share)
+		}, 6, errKeyspaceTooBusyToMove},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var r copyConvergenceTracker

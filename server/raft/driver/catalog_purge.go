@@ -67,7 +67,8 @@ func (cat *Catalog) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purg
 		return false, err
 	}
 	age := now.Sub(time.UnixMilli(next.DeletedAtUnixMillis))
-	first.cfg.Logger.Info("purged a soft-deleted keyspace; it can no longer be undeleted", "keyspace", next.Name, "id", next.ID, "deleted-for", age.String(), "made-room", !expired)
+	first.cfg.Logger.Info("purged a soft-deleted keyspace; it can no longer be undeleted", "keyspace", next.Name, "id",
+		next.ID, "deleted-for", age.String(), "made-room", !expired)
 	return true, nil
 }
 

@@ -64,7 +64,8 @@ func TestDeleteRecordsLatestRevision(t *testing.T) {
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
 	groups, caller := d.cfg.Groups, auth.Identity{}
-	if err := d.proposeAndCheckResult(t.Context(), state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1})); err != nil {
+	if err := d.proposeAndCheckResult(t.Context(),
+		state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1})); err != nil {
 		t.Fatal(err)
 	}
 	k, err := groups.Catalog().CreateKeyspace(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
@@ -97,7 +98,9 @@ func TestDeleteWaitsForTheGroup(t *testing.T) {
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
 	raiseToNewestLevel(t, d)
-	for _, c := range []state.Command{state.NewAddGroupCommand(2), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)} {
+	for _, c := range []state.Command{
+		state.NewAddGroupCommand(2), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false),
+	} {
 		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +108,8 @@ func TestDeleteWaitsForTheGroup(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	k := d.Machine().KeyspaceByName("one")
-	if err := d.cfg.Groups.Catalog().DeleteKeyspace(ctx, auth.Identity{}, k.ID()); !errors.Is(err, context.DeadlineExceeded) || d.Machine().KeyspaceByName("one") != k {
+	if err := d.cfg.Groups.Catalog().DeleteKeyspace(ctx, auth.Identity{}, k.ID()); !errors.Is(err, context.DeadlineExceeded) ||
+		d.Machine().KeyspaceByName("one") != k {
 		t.Errorf("the keyspace was deleted without its group: %v", err)
 	}
 }

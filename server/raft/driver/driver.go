@@ -268,7 +268,11 @@ func New(cfg Config) (*Driver, error) {
 	if cfg.MinKeysForIndexCheckpoint == 0 {
 		cfg.MinKeysForIndexCheckpoint = defaultMinCheckpointKeys
 	}
-	d := &Driver{cfg: cfg, groupLog: raftgroup.GroupLog(cfg.Log, cfg.GroupID), lastMessageTickByMember: map[uint64]uint64{}, hashKVSemaphore: make(chan struct{}, 1), heartbeatMonitor: heartbeatMonitor{interval: cfg.TickInterval}, compactionTimer: compactionTimer{observer: cfg.Observer, logger: cfg.Logger}}
+	d := &Driver{
+		cfg: cfg, groupLog: raftgroup.GroupLog(cfg.Log, cfg.GroupID), lastMessageTickByMember: map[uint64]uint64{},
+		hashKVSemaphore: make(chan struct{}, 1), heartbeatMonitor: heartbeatMonitor{interval: cfg.TickInterval},
+		compactionTimer: compactionTimer{observer: cfg.Observer, logger: cfg.Logger},
+	}
 	d.admissionGate = admissionGate{awaitingAdmission: cfg.NeedsAdmission, lastNonVotingTerm: cfg.LastNonVotingTerm}
 	d.peerDirectory.connectionsDisabled = cfg.NeedsAdmission
 	d.stateMachine.Store(cfg.StateMachine)

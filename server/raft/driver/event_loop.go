@@ -117,7 +117,8 @@ const processPauseThresholdElectionTimeouts = 3
 // suspended or a WAL read stalled. The other members will have elected a new leader by then.
 func (d *Driver) detectProcessPause() bool {
 	now := d.cfg.Runtime.Now()
-	paused := !d.lastRaftStepAt.IsZero() && now.Sub(d.lastRaftStepAt) > processPauseThresholdElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
+	paused := !d.lastRaftStepAt.IsZero() &&
+		now.Sub(d.lastRaftStepAt) > processPauseThresholdElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
 	d.lastRaftStepAt = now
 	if paused {
 		d.cfg.Logger.Warn("this member was paused or stalled; dropping queued proposals whose clients may have timed out")
@@ -347,7 +348,8 @@ func (d *Driver) runApplyJob(job applyJob) error {
 		d.handleMemberChanges(done.MemberChanges)
 	}
 	d.notifyNewGroups()
-	d.writeLoad.addWrittenBytes(d.logRetention.RecordApplied(done.AppliedIndex, job.committedEntries.Entries, d.cfg.FlushAfterEntries), d.cfg.Runtime.Now())
+	d.writeLoad.addWrittenBytes(d.logRetention.RecordApplied(done.AppliedIndex, job.committedEntries.Entries, d.cfg.FlushAfterEntries),
+		d.cfg.Runtime.Now())
 	if flushed := d.logRetention.FlushWaitChannel(); flushed != nil {
 		return d.waitUnlessStopped(flushed)
 	}

@@ -53,7 +53,9 @@ func (d *Driver) queryFeatureLevels(ctx context.Context, r featureLevelRequest) 
 	for i, m := range members {
 		wg.Go(func() {
 			a, err := d.queryMemberFeatureLevel(ctx, m.ID, r)
-			out[i] = state.MemberFeatureLevels{Member: m, Version: a.Version, MaxSupportedLevel: a.MaxSupportedLevel, MaxAutoEnabledLevel: a.InitialFeatureLevel, Err: err}
+			out[i] = state.MemberFeatureLevels{
+				Member: m, Version: a.Version, MaxSupportedLevel: a.MaxSupportedLevel, MaxAutoEnabledLevel: a.InitialFeatureLevel, Err: err,
+			}
 		})
 	}
 	wg.Wait()
@@ -91,14 +93,17 @@ func (d *Driver) queryMemberFeatureLevel(ctx context.Context, id uint64, r featu
 // to prepare for, it records that level in the data directory before it responds, because the cluster may
 // switch to the level at any time afterwards.
 func (d *Driver) serveFeatureLevel(body []byte) featureLevelResponse {
-	a := featureLevelResponse{MaxSupportedLevel: state.MaxSupportedFeatureLevel, Version: d.cfg.Version, InitialFeatureLevel: d.cfg.InitialFeatureLevel}
+	a := featureLevelResponse{
+		MaxSupportedLevel: state.MaxSupportedFeatureLevel, Version: d.cfg.Version, InitialFeatureLevel: d.cfg.InitialFeatureLevel,
+	}
 	var r featureLevelRequest
 	err := json.Unmarshal(body, &r)
 	switch {
 	case err != nil:
 	case r.LevelToPrepare > state.MaxSupportedFeatureLevel:
 		// Recording an unsupported level would keep this version from starting on its own data directory.
-		err = fmt.Errorf("feature level %d is not supported by this member, whose highest level is %d", r.LevelToPrepare, state.MaxSupportedFeatureLevel)
+		err = fmt.Errorf("feature level %d is not supported by this member, whose highest level is %d",
+			r.LevelToPrepare, state.MaxSupportedFeatureLevel)
 	case r.LevelToPrepare > 0:
 		err = d.cfg.PrepareFeatureLevel(r.LevelToPrepare)
 	}
@@ -130,7 +135,9 @@ func (d *Driver) RaiseToInitialFeatureLevel(ctx context.Context) (state.FeatureL
 // raiseFeatureLevel asks all members which feature levels they support, and passes the responses to the
 // function choose. It raises the cluster to the level that choose returns, unless the cluster has already
 // reached it, and returns the resulting level.
-func (d *Driver) raiseFeatureLevel(ctx context.Context, choose func([]state.MemberFeatureLevels) state.FeatureLevel) (state.FeatureLevel, error) {
+func (d *Driver) raiseFeatureLevel(
+	ctx context.Context, choose func([]state.MemberFeatureLevels) state.FeatureLevel,
+) (state.FeatureLevel, error) {
 	for {
 		if err := d.ReadBarrier(ctx); err != nil {
 			return 0, err

@@ -18,7 +18,9 @@ import (
 func TestPrepareOnlyForKnownLevels(t *testing.T) {
 	var prepared []state.FeatureLevel
 	d := &Driver{cfg: Config{PrepareFeatureLevel: func(l state.FeatureLevel) error { prepared = append(prepared, l); return nil }}}
-	for level, want := range map[state.FeatureLevel]string{0: "", state.MaxSupportedFeatureLevel: "", state.MaxSupportedFeatureLevel + 1: "is not supported by this member"} {
+	for level, want := range map[state.FeatureLevel]string{
+		0: "", state.MaxSupportedFeatureLevel: "", state.MaxSupportedFeatureLevel + 1: "is not supported by this member",
+	} {
 		body, err := json.Marshal(featureLevelRequest{LevelToPrepare: level})
 		if err != nil {
 			t.Fatal(err)

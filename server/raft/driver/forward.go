@@ -29,7 +29,10 @@ const (
 
 // idempotentPeerCalls is the set of forwarded requests that are safe to execute twice, on the old and on the
 // new leader.
-var idempotentPeerCalls = map[string]bool{peerCallLeaseRenew: true, peerCallLeaseTTL: true, peerCallLearnerReady: true, peerCallKeyspaceLeaseRenew: true, peerCallKeyspaceLeaseTTL: true, peerCallLeaderTime: true}
+var idempotentPeerCalls = map[string]bool{
+	peerCallLeaseRenew: true, peerCallLeaseTTL: true, peerCallLearnerReady: true, peerCallKeyspaceLeaseRenew: true,
+	peerCallKeyspaceLeaseTTL: true, peerCallLeaderTime: true,
+}
 
 // peerCallResponse is the response to a forwarded request.
 type peerCallResponse struct {
@@ -56,8 +59,10 @@ type peerCallResponse struct {
 // errors.Is works across the peer protocol. Members of different versions run together, so these texts must
 // never change.
 var knownRemoteErrors = []error{
-	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrMemberIDExists, state.ErrMemberIDRemoved, state.ErrMemberNotFound,
-	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoSpaceForKeyspaceCopy, state.ErrFenced,
+	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound,
+	state.ErrMemberIDExists, state.ErrMemberIDRemoved, state.ErrMemberNotFound,
+	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter,
+	state.ErrNoSpaceForKeyspaceCopy, state.ErrFenced,
 	raftgroup.ErrLearnerNotReady, raftgroup.ErrUnhealthyCluster, raftgroup.ErrNotEnoughStartedMembers,
 	raftgroup.ErrTimeout, raftgroup.ErrNoLeader, raftgroup.ErrTooManyRequests, raftgroup.ErrStopped,
 }

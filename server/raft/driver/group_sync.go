@@ -145,7 +145,9 @@ func (d *Driver) isMemberRemovedFromOtherGroups(id uint64) (bool, error) {
 		}
 	}
 	f.leavingMemberID = 0
-	return !slices.ContainsFunc(others, func(o *Driver) bool { return membership.ContainsMember(o.stateMachine.Load().ConfState(), id) }), nil
+	return !slices.ContainsFunc(others, func(o *Driver) bool {
+		return membership.ContainsMember(o.stateMachine.Load().ConfState(), id)
+	}), nil
 }
 
 // transferLeadershipToNextVoter transfers leadership to a connected voter that is not leaving. If the transfer fails, for

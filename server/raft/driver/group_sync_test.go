@@ -14,7 +14,8 @@ import (
 func TestLaggingLeaderCreatesKeyspaceAfterCatchingUp(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	catalog := d.Machine()
-	applyNext(t, catalog, state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false))
+	applyNext(t, catalog, state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}),
+		state.NewAddGroupCommand(2), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false))
 	other, err := newGroupDriver(t, d, catalog.AdditionalGroups()[0])
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +36,8 @@ func TestSourceUnfreezesWhenTargetIsSoftDeleted(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	catalog := d.Machine()
 	applyNext(t, catalog, state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2),
-		state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false), state.NewCreateKeyspaceCommand("target", state.KeyspaceSettings{}, false))
+		state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false),
+		state.NewCreateKeyspaceCommand("target", state.KeyspaceSettings{}, false))
 	other, err := newGroupDriver(t, d, catalog.AdditionalGroups()[0])
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +54,8 @@ func TestSourceUnfreezesWhenTargetIsSoftDeleted(t *testing.T) {
 		t.Errorf("the freeze does not end: the leader proposes %v, %t", c.Kind, found)
 	}
 	// A keyspace that is being deleted has its own ID in FrozenForTargetID, and stays frozen.
-	applyNext(t, other.Machine(), state.NewFreezeKeyspaceCommand(one.ID(), target, false), state.NewFreezeKeyspaceCommand(one.ID(), one.ID(), true))
+	applyNext(t, other.Machine(), state.NewFreezeKeyspaceCommand(one.ID(), target, false),
+		state.NewFreezeKeyspaceCommand(one.ID(), one.ID(), true))
 	applyNext(t, catalog, state.NewSoftDeleteKeyspaceCommand(one.ID(), 1, time.Now()))
 	if c, found := other.nextKeyspaceCommand(catalog, other.Machine()); !found || c.Kind != state.KindPlacementSoftDelete {
 		t.Errorf("the leader proposes %v, %t during the deletion", c.Kind, found)

@@ -37,7 +37,9 @@ func NewGroups(open func(state.GroupInfo) (*Driver, error)) *Groups {
 	g := &Groups{openGroup: open, keyspaceHandles: keyspaceHandleCache{handlesByOriginalID: map[state.KeyspaceID]*Keyspace{}}}
 	g.catalog.groups = g
 	g.drivers.Store(&[]*Driver{})
-	g.watchHubs = watchHubRegistry{groups: g, hubsByKeyspaceID: map[state.KeyspaceID]*keyspaceWatchHub{}, hubsByOriginalID: map[state.KeyspaceID]*keyspaceWatchHub{}}
+	g.watchHubs = watchHubRegistry{
+		groups: g, hubsByKeyspaceID: map[state.KeyspaceID]*keyspaceWatchHub{}, hubsByOriginalID: map[state.KeyspaceID]*keyspaceWatchHub{},
+	}
 	changed := make(chan struct{})
 	g.watchHubs.catalogChangedCh.Store(&changed)
 	return g
@@ -111,7 +113,8 @@ func (g *Groups) GroupStatus() (all []raftgroup.GroupStatus) {
 		id := d.cfg.GroupID
 		index, term := d.LastLogPosition()
 		all = append(all, raftgroup.GroupStatus{
-			GroupID: id, Status: d.Status(), IsLeaderless: d.isLeaderless.Load(), KeyspaceCount: count[id], SizeBytes: d.stateMachine.Load().Size().UsedBytes,
+			GroupID: id, Status: d.Status(), IsLeaderless: d.isLeaderless.Load(), KeyspaceCount: count[id],
+			SizeBytes:    d.stateMachine.Load().Size().UsedBytes,
 			LastLogIndex: index, LastLogTerm: term,
 		})
 	}

@@ -62,10 +62,12 @@ func TestHashOfManyKeys(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	defer d.Close()
 	d.cfg.RequestTimeout = 20 * time.Millisecond
-	if a, err := d.fetchPeerHash(t.Context(), &slowHashPeers{takes: 10 * d.cfg.RequestTimeout}, 2, hashKVRequest{}); err != nil || a.Hash != 7 {
+	if a, err := d.fetchPeerHash(t.Context(), &slowHashPeers{takes: 10 * d.cfg.RequestTimeout}, 2, hashKVRequest{}); err != nil ||
+		a.Hash != 7 {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if _, err := d.fetchPeerHash(t.Context(), &slowHashPeers{takes: time.Hour, unresponsive: true}, 2, hashKVRequest{}); !errors.Is(err, errPeerUnresponsive) {
+	if _, err := d.fetchPeerHash(t.Context(), &slowHashPeers{takes: time.Hour, unresponsive: true}, 2,
+		hashKVRequest{}); !errors.Is(err, errPeerUnresponsive) {
 		t.Errorf("the hash of a peer that answers nothing: %v", err)
 	}
 }

@@ -58,7 +58,8 @@ func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.
 		changed *= retention.IdleFlushDivisor
 	}
 	return keys >= minKeys && m.BackgroundWorkDone() && !kv.IsRetired() && !now.Before(i.earliestNextCheckpointAt) &&
-		(kv != i.lastCheckpointedStore || kv.CompactRev() != i.compactRevAtCheckpoint || changed >= int64(keys/checkpointChangedRowsDivisor))
+		(kv != i.lastCheckpointedStore || kv.CompactRev() != i.compactRevAtCheckpoint ||
+			changed >= int64(keys/checkpointChangedRowsDivisor))
 }
 
 // maybeWriteIndexCheckpoint is called before an engine flush, and writes an index checkpoint to a temporary
@@ -75,7 +76,8 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 		d.logCheckpointFailure(spaceErr)
 	}
 	if d.checkpointSchedule.wasOutOfSpace = spaceErr != nil; d.checkpointSchedule.wasOutOfSpace {
-		d.checkpointSchedule.lastCheckpointedStore = nil // forget the removed index checkpoint, so that a new one is written once there is disk space
+		// Forget the removed index checkpoint, so that a new one is written once there is disk space.
+		d.checkpointSchedule.lastCheckpointedStore = nil
 		return func(bool) {}
 	}
 	if d.logRetention.HasFlushWaiter() || !d.checkpointSchedule.isDue(m, d.cfg.MinKeysForIndexCheckpoint, begin, d.logRetention.IsIdle()) {
@@ -108,10 +110,12 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 		case errors.Is(err, state.ErrKeyHistoryTooLarge):
 			// One key has too many revisions for a checkpoint. Treat the checkpoint as written, because a retry
 			// is pointless until a compaction removes those revisions.
-			d.checkpointSchedule.lastCheckpointedStore, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = kv, changed, compactRev
+			s := &d.checkpointSchedule
+			s.lastCheckpointedStore, s.rowsWrittenAtCheckpoint, s.compactRevAtCheckpoint = kv, changed, compactRev
 		case err != nil:
 		case flushed:
-			d.checkpointSchedule.lastCheckpointedStore, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = kv, changed, compactRev
+			s := &d.checkpointSchedule
+			s.lastCheckpointedStore, s.rowsWrittenAtCheckpoint, s.compactRevAtCheckpoint = kv, changed, compactRev
 			err = checkpoint.Commit()
 		default:
 			err = checkpoint.Discard()

@@ -135,7 +135,9 @@ func TestInvalidCheckpointIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	index, term := m.AppliedIndexAndTerm()
-	if _, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{{Kind: state.KindCompact, Body: body}}}}); err != nil {
+	if _, err := m.Apply([]state.Entry{
+		{Index: index + 1, Term: term, Commands: []state.Command{{Kind: state.KindCompact, Body: body}}},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	for !m.BackgroundWorkDone() {

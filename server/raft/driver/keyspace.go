@@ -170,7 +170,8 @@ func (k *Keyspace) Status() raftgroup.Status {
 
 func keyspaceClusterID(cluster uint64, id state.KeyspaceID) uint64 {
 	sum := fnv.New64a()
-	_, _ = sum.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, cluster), uint32(id))) // writing to a hash never fails
+	// Writing to a hash never fails.
+	_, _ = sum.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, cluster), uint32(id)))
 	return sum.Sum64()
 }
 

@@ -224,8 +224,12 @@ func (d *Driver) balanceLeaders() {
 		// Require a recent message, because a hung process keeps its connection open but must not become the
 		// leader.
 		responsive := d.lastMessageTickByMember[id]+1 >= d.tickCount
-		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge, leaderBalanceIntervalElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
-		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted && d.raftGroup.MemberMayHaveApplied(id, prevCommitted) && s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] && (target == 0 || groupsLed[id] < groupsLed[target]) {
+		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge,
+			leaderBalanceIntervalElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
+		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted &&
+			d.raftGroup.MemberMayHaveApplied(id, prevCommitted) &&
+			s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] &&
+			(target == 0 || groupsLed[id] < groupsLed[target]) {
 			target = id
 		}
 	}

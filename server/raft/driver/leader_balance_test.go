@@ -144,6 +144,8 @@ func addLeavingLearner(t *testing.T, d *Driver, id uint64, work func()) {
 	until(func() bool { return d.Status().IsLeader() })
 	p := d.raftGroup.Proposals
 	await(p.Add(state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{d.cfg.ID})))
-	await(p.AddMemberChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))
+	await(p.AddMemberChange(state.MemberChange{
+		Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}},
+	}))
 	await(p.Add(state.NewMemberLeaveCommand(id)))
 }

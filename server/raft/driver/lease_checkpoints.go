@@ -45,7 +45,8 @@ func (d *Driver) checkpointLeases() {
 		c.Keyspace = r.keyspaceID
 		w, err := d.raftGroup.Proposals.Add(c)
 		if err != nil {
-			d.cfg.Logger.Warn("failed to propose lease checkpoints; will retry after the checkpoint interval", "leases", len(due), "error", err)
+			d.cfg.Logger.Warn("failed to propose lease checkpoints; will retry after the checkpoint interval",
+				"leases", len(due), "error", err)
 		}
 		l.checkpointProposals = append(l.checkpointProposals, &leaseCheckpointProposal{r.Registry, l.leaderTerm, w})
 		if budget -= len(due); budget <= 0 {

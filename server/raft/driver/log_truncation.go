@@ -30,7 +30,8 @@ func (d *Driver) isFlushDue() bool {
 	// if the flush also writes an index checkpoint, so the early flush waits until the next checkpoint is
 	// allowed.
 	return s.IsFlushDue && grown >= growth ||
-		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpointSchedule.earliestNextCheckpointAt)
+		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor &&
+			!d.cfg.Runtime.Now().Before(d.checkpointSchedule.earliestNextCheckpointAt)
 }
 
 // blocksWALSegmentReclaim reports whether a few entries of this group keep old WAL segments from being reclaimed.
@@ -199,7 +200,9 @@ const maxRetainedLogEntries = 2 << 20
 // index if a follower that was recently sent a snapshot needs the entries after it and there is space for
 // them. The result is never below first, the log's first index.
 func (d *Driver) firstIndexNeededAfterSnapshots(first, keepFrom uint64) uint64 {
-	d.logRetention.ExpireDisconnectedTransfers(func(id uint64) bool { return !d.transport.ConnectedSince(id).IsZero() }, d.cfg.Runtime.Now())
+	d.logRetention.ExpireDisconnectedTransfers(func(id uint64) bool {
+		return !d.transport.ConnectedSince(id).IsZero()
+	}, d.cfg.Runtime.Now())
 	last := d.logRetention.AppliedIndex()
 	maxBytes := max(d.groupLog.EntryBytesAfter(first-1)+d.walHeadroomBytes(), d.logRetention.Limits.MaxCatchUpBytes)
 	fits := func(index uint64) bool {

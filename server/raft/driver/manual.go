@@ -36,7 +36,8 @@ func (m ManualDriver) StepCompactionScan() error { return m.stepCompactionScan()
 
 // PendingWakeups reports which goroutines were woken since the last call.
 func (m ManualDriver) PendingWakeups() (raft, log, apply, flush, scan bool) {
-	return tryReceiveSignal(m.inbox.wakeCh), tryReceiveSignal(m.appendQueue.wakeCh), tryReceiveSignal(m.applyQueue.wakeCh), tryReceiveSignal(m.Driver.logRetention.FlushWakeCh), tryReceiveSignal(m.compactionScanQueue.wakeCh)
+	return tryReceiveSignal(m.inbox.wakeCh), tryReceiveSignal(m.appendQueue.wakeCh), tryReceiveSignal(m.applyQueue.wakeCh),
+		tryReceiveSignal(m.Driver.logRetention.FlushWakeCh), tryReceiveSignal(m.compactionScanQueue.wakeCh)
 }
 
 func tryReceiveSignal(wake <-chan struct{}) bool {

@@ -44,7 +44,9 @@ func (d *Driver) ChangeMembers(ctx context.Context, c state.MemberChange) ([]sta
 // checkIfRejectedChangeWasApplied decides whether a membership change that the leader rejected with err has in
 // fact succeeded. That happens if an earlier leader applied the change without responding, and the next
 // leader rejected the retry as a duplicate. It returns the member list in that case, and err otherwise.
-func (d *Driver) checkIfRejectedChangeWasApplied(ctx context.Context, c state.MemberChange, a peerCallResponse, err error) ([]state.Member, error) {
+func (d *Driver) checkIfRejectedChangeWasApplied(
+	ctx context.Context, c state.MemberChange, a peerCallResponse, err error,
+) ([]state.Member, error) {
 	if !a.WasRetried || d.ReadBarrier(ctx) != nil || !membership.IsChangeApplied(d.stateMachine.Load(), c) {
 		return nil, err
 	}
@@ -112,7 +114,8 @@ func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (respo
 func (d *Driver) awaitLearnerCatchUp(ctx context.Context, id uint64) {
 	ctx, cancel := context.WithTimeout(ctx, learnerCatchUpTimeout)
 	defer cancel()
-	for errors.Is(membership.CheckLearnerReady(d.raftGroup.Status(), id), raftgroup.ErrLearnerNotReady) && !d.transport.ConnectedSince(id).IsZero() {
+	for errors.Is(membership.CheckLearnerReady(d.raftGroup.Status(), id), raftgroup.ErrLearnerNotReady) &&
+		!d.transport.ConnectedSince(id).IsZero() {
 		if d.sleep(ctx, learnerPollInterval) != nil {
 			return
 		}

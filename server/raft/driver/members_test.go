@@ -34,7 +34,9 @@ func TestLeaderWithoutSuccessorStays(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1, 2)
 	d.Start(&acknowledgingPeers{to: d}, nil)
 	defer d.Close()
-	for _, c := range []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1, 2}), state.NewAddGroupCommand(2)} {
+	for _, c := range []state.Command{
+		state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1, 2}), state.NewAddGroupCommand(2),
+	} {
 		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}

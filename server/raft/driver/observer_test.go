@@ -64,7 +64,9 @@ func TestCompactionTimer(t *testing.T) {
 		more         bool
 		sweeps, rows uint64
 	}{{true, 0, 0}, {true, 0, 3}, {true, 0, 0}, {false, 1, 2}, {false, 0, 0}, {false, 1, 0}} {
-		after := state.CompactionStats{FinishedCount: before.FinishedCount + step.sweeps, RemovedRowCount: before.RemovedRowCount + step.rows}
+		after := state.CompactionStats{
+			FinishedCount: before.FinishedCount + step.sweeps, RemovedRowCount: before.RemovedRowCount + step.rows,
+		}
 		c.recordStep(time.Now(), step.more, before, after)
 		before = after
 	}

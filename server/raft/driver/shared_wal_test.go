@@ -17,7 +17,9 @@ func TestIdleGroupReleasesWALOnFullVolume(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	l := d.cfg.Log.(*wal.Log)
 	d.cfg.SnapshotCatchUpEntries = 100
-	d.logRetention.Limits = LogLimits{FlushThresholdBytes: 8 * valueBytes, MaxCatchUpBytes: 8 * valueBytes, MaxUnflushedBytes: 32 * valueBytes}
+	d.logRetention.Limits = LogLimits{
+		FlushThresholdBytes: 8 * valueBytes, MaxCatchUpBytes: 8 * valueBytes, MaxUnflushedBytes: 32 * valueBytes,
+	}
 	d.cfg.WALHeadroomBytes = func() int64 { return mostBytes - l.SizeBytes() }
 	d.Start(&noPeers{}, nil)
 	d.logRetention.BeginSnapshotTransfer(2)

@@ -37,7 +37,8 @@ func (d *Driver) startSendingSnapshot(m *raftpb.Message) {
 		end := d.cfg.Runtime.Now()
 		backoff := d.logRetention.EndSnapshotTransfer(to, err, end, end.Sub(begin))
 		if err != nil {
-			d.cfg.Logger.Warn("failed to send a snapshot; will retry", "peer", fmt.Sprintf("%x", to), "after", backoff.String(), "error", err)
+			d.cfg.Logger.Warn("failed to send a snapshot; will retry", "peer", fmt.Sprintf("%x", to), "after",
+				backoff.String(), "error", err)
 		}
 		d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 			r.ReportSnapshot(to, err == nil)
@@ -58,7 +59,8 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 	started := time.Now()
 	d.cfg.Logger.Info("sending snapshot", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index)
 	err = d.transport.SendSnapshot(ctx, msg, func(w io.Writer) error {
-		return raftgroup.WriteSnapshot(leadershipCheckingWriter{w, d, m.GetTerm()}, d.FeatureLevel(), d.cfg.GroupID, snap.Index, snap.Term, snap)
+		return raftgroup.WriteSnapshot(leadershipCheckingWriter{w, d, m.GetTerm()}, d.FeatureLevel(), d.cfg.GroupID,
+			snap.Index, snap.Term, snap)
 	})
 	if err == nil {
 		d.cfg.Logger.Info("snapshot sent", "peer", fmt.Sprintf("%x", m.GetTo()), "index", snap.Index, "took", time.Since(started).String())
@@ -159,7 +161,9 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 	}
 	d.cfg.Observer.ObserveSnapshotStored(timed.lastFlushDuration, time.Since(begin))
 	d.cfg.Logger.Info("snapshot received", "peer", fmt.Sprintf("%x", m.GetFrom()), "index", index)
-	return &receivedSnapshot{index: index, EngineImport: imp, raftDecidedCh: make(chan struct{}), reservedBytes: reserving.reservedBytes}, nil
+	return &receivedSnapshot{
+		index: index, EngineImport: imp, raftDecidedCh: make(chan struct{}), reservedBytes: reserving.reservedBytes,
+	}, nil
 }
 
 // recordRaftSnapshotDecision records whether Raft has accepted the snapshot that was last received from a peer,

@@ -27,7 +27,9 @@ func TestDeposedLeaderAbortsSnapshot(t *testing.T) {
 	if _, err := w.Write([]byte("a")); err != nil {
 		t.Error(err)
 	}
-	d.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(term + 1)})
+	d.ReceiveMessage(&raftpb.Message{
+		Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(term + 1),
+	})
 	for end := time.Now().Add(30 * time.Second); d.Status().Term == term; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("it does not hear of the next leader")

@@ -79,7 +79,8 @@ func TestStopDuringALargeWrite(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		begin := time.Now()
 		time.AfterFunc(time.Second, cancel)
-		if n, err := writeChunked(ctx, &slowConn{Conn: near}, make([]byte, 8<<20)); !errors.Is(err, context.Canceled) || time.Since(begin) > 3*time.Second {
+		if n, err := writeChunked(ctx, &slowConn{Conn: near}, make([]byte, 8<<20)); !errors.Is(err, context.Canceled) ||
+			time.Since(begin) > 3*time.Second {
 			t.Errorf("after %s, %d bytes are written: %v", time.Since(begin), n, err)
 		}
 		_, _ = near.Close(), far.Close()

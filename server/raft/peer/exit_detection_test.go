@@ -30,7 +30,8 @@ func TestClosedConnectionsAreNotAnExit(t *testing.T) {
 		a.closeInbound()
 		b.closeInbound()
 		waitFor(t, "new connections", func() bool {
-			return !a.ConnectedSince(2).IsZero() && a.ConnectedSince(2) != was && !b.ConnectedSince(1).IsZero() && a.hasInboundConn(2) && b.hasInboundConn(1)
+			return !a.ConnectedSince(2).IsZero() && a.ConnectedSince(2) != was && !b.ConnectedSince(1).IsZero() &&
+				a.hasInboundConn(2) && b.hasInboundConn(1)
 		})
 	}
 	// A peer's second connection replacing its first is not an exit either.

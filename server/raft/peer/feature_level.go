@@ -37,6 +37,8 @@ func RejectIfVersionTooOld(w http.ResponseWriter, r *http.Request, clusterLevel 
 	if supported >= uint64(clusterLevel) {
 		return false
 	}
-	http.Error(w, fmt.Sprintf("the cluster is at feature level %d, but your version supports only level %d; run a newer version of MetaStore", clusterLevel, supported), http.StatusUpgradeRequired)
+	http.Error(w,
+		fmt.Sprintf("the cluster is at feature level %d, but your version supports only level %d; run a newer version of MetaStore",
+			clusterLevel, supported), http.StatusUpgradeRequired)
 	return true
 }

@@ -58,7 +58,10 @@ func FuzzStream(f *testing.F) {
 // FuzzReadLead checks that an accepted snapshot header contains a MsgSnap and round-trips, and that the bytes
 // after it are not consumed.
 func FuzzReadLead(f *testing.F) {
-	snap := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: proto.Uint64(2), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(5)}}}
+	snap := &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), To: proto.Uint64(2),
+		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(5)}},
+	}
 	f.Add(append(snapshotHeader(f, snap), "MSSNAP"...))
 	f.Add(snapshotHeader(f, sample(1)))
 	f.Add([]byte("ffffffff"))

@@ -52,7 +52,8 @@ func TestGroupsShareAConnection(t *testing.T) {
 		t.Errorf("call: %q, %v", got, err)
 	}
 	var refused *CallError
-	if _, err := a.ForGroup(3).Call(t.Context(), 2, "kind", nil); !errors.As(err, &refused) || refused.StatusCode != http.StatusServiceUnavailable {
+	if _, err := a.ForGroup(3).Call(t.Context(), 2, "kind", nil); !errors.As(err, &refused) ||
+		refused.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("a call for a group that is not there: %v", err)
 	}
 }

@@ -28,13 +28,15 @@ func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Requ
 		to, err3 := strconv.ParseUint(r.Header.Get(headerToMemberID), 16, 64)
 		switch {
 		case errors.Join(err1, err2, err3) != nil:
-			http.Error(w, "the X-Metastore-Cluster, X-Metastore-From and X-Metastore-To headers must be hexadecimal IDs", http.StatusBadRequest)
+			http.Error(w, "the X-Metastore-Cluster, X-Metastore-From and X-Metastore-To headers must be hexadecimal IDs",
+				http.StatusBadRequest)
 		case cluster != t.cfg.ClusterID && HaveSameBootstrapConfig(cluster, t.cfg.ClusterID):
 			if urls := r.Header.Get(headerPeerURLs); urls != "" && to == t.cfg.ID && t.cfg.OnRestoredDataMismatch != nil {
 				t.cfg.OnRestoredDataMismatch(from, strings.Split(urls, ","))
 			}
-			http.Error(w, fmt.Sprintf("this is cluster %x, not %x: the members were restored from different data, or only one of them was restored",
-				t.cfg.ClusterID, cluster), http.StatusPreconditionFailed)
+			http.Error(w,
+				fmt.Sprintf("this is cluster %x, not %x: the members were restored from different data, or only one of them was restored",
+					t.cfg.ClusterID, cluster), http.StatusPreconditionFailed)
 		case cluster != t.cfg.ClusterID:
 			http.Error(w, fmt.Sprintf("this is cluster %x, not %x", t.cfg.ClusterID, cluster), http.StatusPreconditionFailed)
 		case to != t.cfg.ID:

@@ -95,7 +95,10 @@ func (q queuedMessage) isExpired() bool {
 // startStreamSender starts the sender goroutine for a peer. If the peer's URLs have changed, old is the
 // sender for the old URLs, which still sends the messages in its queue. Otherwise old is nil.
 func startStreamSender(t *Transport, id uint64, urls []string, old *streamSender) *streamSender {
-	s := &streamSender{transport: t, peerID: id, peerURLs: urls, previousSender: old, observer: t.cfg.Observer.ForPeer(id), doneCh: make(chan struct{}), wakeCh: make(chan struct{}, 1)}
+	s := &streamSender{
+		transport: t, peerID: id, peerURLs: urls, previousSender: old, observer: t.cfg.Observer.ForPeer(id),
+		doneCh: make(chan struct{}), wakeCh: make(chan struct{}, 1),
+	}
 	s.ctx, s.cancel = context.WithCancel(t.ctx)
 	if old != nil {
 		context.AfterFunc(s.ctx, old.stop)
@@ -312,7 +315,8 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 	s.observer.SetConnected(true)
 	s.switchToNewURLs()
 	// The wording is etcd's, because existing startup scripts wait for this log line.
-	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.peerID))
+	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id",
+		fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.peerID))
 	keepalive := time.NewTicker(keepaliveInterval)
 	defer keepalive.Stop()
 	var buf []byte

@@ -108,5 +108,6 @@ func (s *streamSender) logOutage(err error) {
 		advice = "all members of a cluster must start with the same --initial-cluster and --initial-cluster-token, and be restored " +
 			"from the same snapshot or point in time with the same --bump-revision"
 	}
-	s.transport.cfg.Logger.Warn("peer is unreachable", "peer", fmt.Sprintf("%x", s.peerID), "urls", s.peerURLs, "error", err, "advice", advice)
+	s.transport.cfg.Logger.Warn("peer is unreachable", "peer", fmt.Sprintf("%x", s.peerID), "urls", s.peerURLs,
+		"error", err, "advice", advice)
 }

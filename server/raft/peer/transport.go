@@ -147,7 +147,10 @@ func New(c Config) *Transport {
 		c.Observer = nopObserver{}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &Transport{cfg: c, ctx: ctx, cancel: cancel, urlSwitchTimeout: urlSwitchTimeout, sendersByPeerID: map[uint64]*streamSender{}, peerIDByInboundConn: map[net.Conn]uint64{}}
+	t := &Transport{
+		cfg: c, ctx: ctx, cancel: cancel, urlSwitchTimeout: urlSwitchTimeout,
+		sendersByPeerID: map[uint64]*streamSender{}, peerIDByInboundConn: map[net.Conn]uint64{},
+	}
 	t.httpClient = &http.Client{Transport: c.Dialer.newHTTPTransport(c.Dialer.newStallDetectingDialFunc(snapshotStallTimeout))}
 	return t
 }

@@ -197,7 +197,9 @@ func TestPeersOnSockets(t *testing.T) {
 		if got, err := a.Transport.Call(t.Context(), id, "some/kind", []byte("x")); err != nil || string(got) != "some/kind(x)" {
 			t.Errorf("call: %q, %v", got, err)
 		}
-		if err := a.SendSnapshot(t.Context(), &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(1), To: proto.Uint64(id)}, func(w io.Writer) error { _, err := io.WriteString(w, "state"); return err }); err != nil {
+		if err := a.SendSnapshot(t.Context(), &raftpb.Message{
+			Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(1), To: proto.Uint64(id),
+		}, func(w io.Writer) error { _, err := io.WriteString(w, "state"); return err }); err != nil {
 			t.Errorf("snapshot: %v", err)
 		}
 	}
@@ -259,7 +261,8 @@ func TestUnknownSendersAreRejected(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	var refused *CallError
-	if _, err := foreign.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.StatusCode != http.StatusPreconditionFailed {
+	if _, err := foreign.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) ||
+		refused.StatusCode != http.StatusPreconditionFailed {
 		t.Fatalf("a member of another cluster: %v", err)
 	}
 	gone := newTestMember(t, 3, 7)
@@ -285,7 +288,8 @@ func TestMembersOfOlderVersionsAreRefused(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	var refused *CallError
-	if _, err := a.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.StatusCode != http.StatusUpgradeRequired || !strings.Contains(refused.Message, "run a newer version") {
+	if _, err := a.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) ||
+		refused.StatusCode != http.StatusUpgradeRequired || !strings.Contains(refused.Message, "run a newer version") {
 		t.Errorf("a call of an older version: %v", err)
 	}
 }

@@ -73,6 +73,7 @@ func (d *applyStallDetector) tick(r *Group) {
 		return
 	}
 	to := candidates[bits.TrailingZeros(uint(timeouts))%len(candidates)]
-	r.logger.Warn("apply is stalled; transferring leadership to another member", "member", formatMemberID(r.memberID), "to", formatMemberID(to))
+	r.logger.Warn("apply is stalled; transferring leadership to another member", "member", formatMemberID(r.memberID),
+		"to", formatMemberID(to))
 	r.TransferLeader(to)
 }

@@ -32,7 +32,10 @@ type testCluster struct {
 // newTestCluster creates members 1 to n, with member 1 as the leader.
 func newTestCluster(t *testing.T, n int) *testCluster {
 	t.Helper()
-	g := &testCluster{t: t, logs: map[*Group]*wal.Log{}, hanging: map[*Group][]*AppendBatch{}, applies: map[*Group][]*ApplyBatch{}, cut: map[*Group]bool{}, seen: func(*raftpb.Message) {}}
+	g := &testCluster{
+		t: t, logs: map[*Group]*wal.Log{}, hanging: map[*Group][]*AppendBatch{}, applies: map[*Group][]*ApplyBatch{},
+		cut: map[*Group]bool{}, seen: func(*raftpb.Message) {},
+	}
 	var voters []uint64
 	for id := range uint64(n) {
 		voters = append(voters, id+1)

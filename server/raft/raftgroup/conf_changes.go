@@ -59,7 +59,9 @@ func (r *Group) trackConfChanges(entries []*raftpb.Entry) {
 // member. Otherwise this member could restart with the old membership after the removed member has stopped
 // permanently. In a two-voter cluster, the remaining voter could then never be elected.
 func (r *Group) delayConfChangeUntilDurable(w *ReadyBatch) {
-	if w.Apply == nil || !slices.ContainsFunc(w.Apply.Entries, func(e *raftpb.Entry) bool { return e.GetType() == raftpb.EntryConfChange }) {
+	if w.Apply == nil || !slices.ContainsFunc(w.Apply.Entries, func(e *raftpb.Entry) bool {
+		return e.GetType() == raftpb.EntryConfChange
+	}) {
 		return
 	}
 	r.ensureWALAppend(w)

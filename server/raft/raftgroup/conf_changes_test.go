@@ -136,7 +136,8 @@ func TestSnapshotDuringAChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = r.Step(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: &leader, To: &r.memberID, Term: &term, Index: new(uint64(3)), LogTerm: new(uint64(1)), Commit: &index,
+		Type: raftpb.MsgApp.Enum(), From: &leader, To: &r.memberID, Term: &term, Index: new(uint64(3)),
+		LogTerm: new(uint64(1)), Commit: &index,
 		Entries: []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Term: &term, Index: &index, Data: change}},
 	})
 	if err != nil {
@@ -172,7 +173,9 @@ func TestSnapshotDuringAChange(t *testing.T) {
 	if err := r.Step(snapshot); err != nil || installs() {
 		t.Errorf("the snapshot is installed during the change: %v", err)
 	}
-	if err := r.ApplyDone(apply, ApplyResult{AppliedIndex: index, MemberChanges: []state.MemberChange{{Kind: state.AddLearner, Member: state.Member{ID: 4}}}}); err != nil {
+	if err := r.ApplyDone(apply, ApplyResult{
+		AppliedIndex: index, MemberChanges: []state.MemberChange{{Kind: state.AddLearner, Member: state.Member{ID: 4}}},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.Step(snapshot); err != nil || !installs() {

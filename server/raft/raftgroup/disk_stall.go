@@ -61,7 +61,8 @@ func (r *Group) transferLeaderOnDiskStall(attempt int) {
 		return
 	}
 	to := candidates[attempt%len(candidates)]
-	r.logger.Warn("the disk is stalled; transferring leadership to another member", "member", formatMemberID(r.memberID), "to", formatMemberID(to))
+	r.logger.Warn("the disk is stalled; transferring leadership to another member", "member",
+		formatMemberID(r.memberID), "to", formatMemberID(to))
 	r.TransferLeader(to)
 }
 

@@ -69,7 +69,8 @@ func (r *Group) HandlePeerExit(id uint64) error {
 	if !slices.Contains(e.campaignOrderIDs, r.memberID) {
 		return nil
 	}
-	r.logger.Info("the leader's process has exited; starting an election", "member", formatMemberID(r.memberID), "leader", formatMemberID(id))
+	r.logger.Info("the leader's process has exited; starting an election", "member", formatMemberID(r.memberID),
+		"leader", formatMemberID(id))
 	e.remainingTicks, e.ticksUntilCampaign, e.candidateSupportTicksLeft = e.timeoutTicks, e.campaignRank(r.memberID), 0
 	if m := e.pendingPreVote; m != nil {
 		return r.Step(m)

@@ -62,7 +62,8 @@ func TestFormerLeaderAsksForVotes(t *testing.T) {
 	ask := func(term uint64) (granted bool) {
 		t.Helper()
 		err := r.Step(&raftpb.Message{
-			Type: raftpb.MsgPreVote.Enum(), From: new(uint64(1)), To: &r.memberID, Term: &term, Index: new(uint64(9)), LogTerm: new(uint64(2)),
+			Type: raftpb.MsgPreVote.Enum(), From: new(uint64(1)), To: &r.memberID, Term: &term, Index: new(uint64(9)),
+			LogTerm: new(uint64(2)),
 		})
 		if err != nil {
 			t.Fatal(err)

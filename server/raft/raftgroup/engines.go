@@ -82,7 +82,8 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	})
 	e.currentEngineNumber, e.nextEngineNumber = n, n+1
 	if e.CleanupErr != nil {
-		e.nextEngineNumber = newest + 1 // number new engines above the directories that could not be removed, since an import needs an empty one
+		// Number new engines above the directories that could not be removed, since an import needs an empty one.
+		e.nextEngineNumber = newest + 1
 	}
 	eng, err := opener.Open(e.engineDir(n))
 	if err != nil {

@@ -40,7 +40,9 @@ type keyspaceProposalQueue struct {
 type pendingProposalUsage struct{ commandCount, sizeBytes int }
 
 func newFairQueue() fairProposalQueue {
-	return fairProposalQueue{keyspaceQueues: []*keyspaceProposalQueue{{}}, pendingUsageByKeyspace: map[state.KeyspaceID]*pendingProposalUsage{}}
+	return fairProposalQueue{
+		keyspaceQueues: []*keyspaceProposalQueue{{}}, pendingUsageByKeyspace: map[state.KeyspaceID]*pendingProposalUsage{},
+	}
 }
 
 // hasCapacityFor reports whether a keyspace is below its share of the limits on pending proposals, and so may
@@ -50,7 +52,8 @@ func (l *fairProposalQueue) hasCapacityFor(id state.KeyspaceID, limitBytes int) 
 		return true
 	}
 	p := l.pendingUsageByKeyspace[id]
-	return p == nil || p.commandCount < maxPendingProposals/keyspacePendingLimitDivisor && p.sizeBytes < limitBytes/keyspacePendingLimitDivisor
+	return p == nil || p.commandCount < maxPendingProposals/keyspacePendingLimitDivisor &&
+		p.sizeBytes < limitBytes/keyspacePendingLimitDivisor
 }
 
 // updatePendingUsage adds the command of w to its keyspace's count and size of pending proposals if n is 1,
@@ -132,7 +135,8 @@ func (l *fairProposalQueue) takeAll() (all []*ProposalWaiter) {
 func (l *fairProposalQueue) dropEmptyQueues() {
 	if len(l.keyspaceQueues) > 1 {
 		first := l.keyspaceQueues[0]
-		l.keyspaceQueues = append(l.keyspaceQueues[:1], slices.DeleteFunc(l.keyspaceQueues[1:], func(a *keyspaceProposalQueue) bool { return len(a.waiters) == 0 })...)
+		l.keyspaceQueues = append(l.keyspaceQueues[:1],
+			slices.DeleteFunc(l.keyspaceQueues[1:], func(a *keyspaceProposalQueue) bool { return len(a.waiters) == 0 })...)
 		l.keyspaceQueues[0] = first
 	}
 }

@@ -164,7 +164,8 @@ func FuzzReadSnapshot(f *testing.F) {
 	f.Add(good[:snapshotHeaderBytes+4])
 	f.Add(append(bytes.Clone(good[:snapshotHeaderBytes+4]), 0xff, 0xff, 0xff, 0xff))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, _, err := ReadSnapshot(bytes.NewReader(b), fuzzGroup, fuzzEngine(t)); err == nil && !bytes.HasPrefix(b, good[:snapshotHeaderBytes-16]) {
+		if _, _, err := ReadSnapshot(bytes.NewReader(b), fuzzGroup, fuzzEngine(t)); err == nil &&
+			!bytes.HasPrefix(b, good[:snapshotHeaderBytes-16]) {
 			t.Fatalf("%x was taken", b)
 		}
 	})
@@ -175,12 +176,16 @@ func FuzzReadSnapshot(f *testing.F) {
 func FuzzDecodeEntry(f *testing.F) {
 	origin := state.ProposerID{MemberID: 1, ProcessIncarnation: 2}
 	change := state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 5, PeerURLs: []string{"http://a:1"}}}
-	cc, err := proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: proto.Uint64(5), Context: encodeConfChangeContext(origin, 3, change)})
+	cc, err := proto.Marshal(&raftpb.ConfChange{
+		Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: proto.Uint64(5), Context: encodeConfChangeContext(origin, 3, change),
+	})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(int32(raftpb.EntryNormal), state.EncodeCommands(origin, 3, []state.Command{{Kind: state.KindPut, Body: []byte("b")}}))
-	f.Add(int32(raftpb.EntryNormal), state.EncodeCommands(origin, 3, []state.Command{{Keyspace: 1 << 16, Kind: state.KindPut, Body: []byte("b")}, state.NewDeleteKeyspaceCommand(1 << 16)}))
+	f.Add(int32(raftpb.EntryNormal),
+		state.EncodeCommands(origin, 3,
+			[]state.Command{{Keyspace: 1 << 16, Kind: state.KindPut, Body: []byte("b")}, state.NewDeleteKeyspaceCommand(1 << 16)}))
 	f.Add(int32(raftpb.EntryNormal), []byte{})
 	f.Add(int32(raftpb.EntryConfChange), cc)
 	f.Add(int32(raftpb.EntryConfChange), []byte{})
@@ -191,12 +196,14 @@ func FuzzDecodeEntry(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if got.Index != math.MaxUint64 || got.Term != 6 || id.isConfChange != (got.MemberChange != nil) || id.isConfChange && len(got.Commands) > 0 {
+		if got.Index != math.MaxUint64 || got.Term != 6 || id.isConfChange != (got.MemberChange != nil) ||
+			id.isConfChange && len(got.Commands) > 0 {
 			t.Fatalf("entry %+v of %+v", got, id)
 		}
 		if got.MemberChange != nil {
 			var cc raftpb.ConfChange
-			if err := proto.Unmarshal(data, &cc); err != nil || !bytes.Equal(encodeConfChangeContext(id.proposer, id.seq, *got.MemberChange), cc.Context) {
+			if err := proto.Unmarshal(data, &cc); err != nil ||
+				!bytes.Equal(encodeConfChangeContext(id.proposer, id.seq, *got.MemberChange), cc.Context) {
 				t.Fatalf("%x gives %+v of %+v: %v", data, got.MemberChange, id, err)
 			}
 		} else if len(data) > 0 && !bytes.Equal(state.EncodeCommands(id.proposer, id.seq, got.Commands), data) {

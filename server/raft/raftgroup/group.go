@@ -283,7 +283,9 @@ func (r *Group) Ready() (ReadyBatch, bool) {
 // none.
 func (r *Group) ensureWALAppend(w *ReadyBatch) {
 	if w.Append == nil {
-		w.Append = &AppendBatch{termOrVoteChanged: true, WALWrite: wal.Write{GroupID: r.groupID, HardState: proto.CloneOf(r.rawNode.BasicStatus().HardState)}}
+		w.Append = &AppendBatch{
+			termOrVoteChanged: true, WALWrite: wal.Write{GroupID: r.groupID, HardState: proto.CloneOf(r.rawNode.BasicStatus().HardState)},
+		}
 		r.pendingAppendCount++
 	}
 }
@@ -366,7 +368,8 @@ func (r *Group) logLeaderChange(to uint64) {
 		change, who = "lost leader", r.leaderID
 	}
 	term := r.rawNode.BasicStatus().HardState.GetTerm()
-	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", formatMemberID(r.memberID), change, formatMemberID(who), term), "group", r.groupID)
+	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", formatMemberID(r.memberID), change, formatMemberID(who), term),
+		"group", r.groupID)
 }
 
 // updateSoftState records this member's Raft role and the current leader. firstSeq is the sequence number of
@@ -507,7 +510,8 @@ func (r *Group) publishStatus() {
 	// The voter count comes from Raft's configuration, not from the state machine, because Raft's
 	// configuration determines which entries are committed.
 	r.isSoleVoter = voters == 1
-	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.isAwaitingFirstCommitInTerm() && bs.RaftState == raft.StateLeader, bs.GetCommit())
+	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.isAwaitingFirstCommitInTerm() &&
+		bs.RaftState == raft.StateLeader, bs.GetCommit())
 }
 
 func formatMemberID(id uint64) string { return fmt.Sprintf("%x", id) }

@@ -162,7 +162,9 @@ func (g *requestGenerator) contents(id state.KeyspaceID) (f state.ImportChunk) {
 	for range g.rng.IntN(30) {
 		g.filled++
 		rev := g.filled
-		kv := &mvccpb.KeyValue{Key: fmt.Appendf(nil, "d%d/i%d", g.rng.IntN(40), rev), Value: g.value(), CreateRevision: rev, ModRevision: rev, Version: 1}
+		kv := &mvccpb.KeyValue{
+			Key: fmt.Appendf(nil, "d%d/i%d", g.rng.IntN(40), rev), Value: g.value(), CreateRevision: rev, ModRevision: rev, Version: 1,
+		}
 		if g.oneIn(60) {
 			kv.Lease = 1
 		}

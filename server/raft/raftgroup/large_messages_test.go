@@ -37,7 +37,9 @@ func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 		sent(t, leader)
 		term := leader.rawNode.BasicStatus().GetTerm()
 		for _, from := range []uint64{2, 3} {
-			if err := leader.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: &from, To: &leader.memberID, Term: &term}); err != nil {
+			if err := leader.Step(&raftpb.Message{
+				Type: raftpb.MsgVoteResp.Enum(), From: &from, To: &leader.memberID, Term: &term,
+			}); err != nil {
 				t.Fatal(err)
 			}
 		}

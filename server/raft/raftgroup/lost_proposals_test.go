@@ -46,7 +46,8 @@ func (f follower) appendFromLeader(leader, term uint64, entries ...*raftpb.Entry
 		e.Index, e.Term = proto.Uint64(uint64(4+i)), proto.Uint64(term)
 	}
 	err := f.Step(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: &leader, To: &f.memberID, Term: &term, Index: proto.Uint64(3), LogTerm: proto.Uint64(1), Entries: entries, Commit: proto.Uint64(3),
+		Type: raftpb.MsgApp.Enum(), From: &leader, To: &f.memberID, Term: &term, Index: proto.Uint64(3),
+		LogTerm: proto.Uint64(1), Entries: entries, Commit: proto.Uint64(3),
 	})
 	if err != nil {
 		f.t.Fatal(err)
@@ -106,7 +107,8 @@ func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 		if m.GetType() != raftpb.MsgProp {
 			continue
 		}
-		if _, _, c, err := state.DecodeCommands(m.GetEntries()[0].GetData()); err != nil || m.GetTo() != 3 || string(c[0].Body) != "arrived" {
+		if _, _, c, err := state.DecodeCommands(m.GetEntries()[0].GetData()); err != nil || m.GetTo() != 3 ||
+			string(c[0].Body) != "arrived" {
 			t.Errorf("proposed to %d: %v, %v", m.GetTo(), c, err)
 		}
 		return

@@ -65,7 +65,8 @@ func compareResponses[Q, A proto.Message](r *metamorphic, q Q, ask func(*state.K
 		r.others++
 	}
 	if fmt.Sprint(err1) != fmt.Sprint(err2) || err1 == nil && !proto.Equal(a, b) {
-		r.failf("%s\nis answered on one side by\n%s%v\nand on the other by\n%s%v", prototext.Format(q), prototext.Format(a), err1, prototext.Format(b), err2)
+		r.failf("%s\nis answered on one side by\n%s%v\nand on the other by\n%s%v", prototext.Format(q),
+			prototext.Format(a), err1, prototext.Format(b), err2)
 	}
 }
 

@@ -56,8 +56,12 @@ func TestMetamorphic(t *testing.T) {
 			t.Errorf("seed %d: there were no %s", seed, what)
 		}
 	}
-	t.Logf("seed %d: %d operations agree on %s and %s at revision %d; %d entries, %d reads, %d of them of other keyspaces, %d keyspaces imported, %d refused commands, %d hashes, %d compactions, %d flushes, %d restarts, %d crashes, %d snapshots installed, in %s",
-		seed, r.ops, r.sides[0].opener.Name(), r.sides[1].opener.Name(), r.sides[0].machine.KV().Rev(), r.index-1, r.reads, r.others, r.imports, r.refused,
+	t.Logf(
+		"seed %d: %d operations agree on %s and %s at revision %d; %d entries, %d reads, %d of them of other keyspaces, "+
+			"%d keyspaces imported, %d refused commands, %d hashes, %d compactions, %d flushes, %d restarts, "+
+			"%d crashes, %d snapshots installed, in %s",
+		seed, r.ops, r.sides[0].opener.Name(), r.sides[1].opener.Name(), r.sides[0].machine.KV().Rev(), r.index-1,
+		r.reads, r.others, r.imports, r.refused,
 		r.hashes, r.compactions, r.flushes, r.restarts, r.crashes, r.installs, time.Since(began).Round(time.Millisecond))
 }
 
@@ -112,12 +116,14 @@ func (o randomRocksDB) Open(dir string) (engine.Engine, error) {
 	trigger := int(pick(1, 2, 4, 8))
 	slowdown := trigger + int(pick(0, 4, 20))
 	return rocksdb.Opener{Options: rocksdb.Options{
-		BlockCacheBytes:                pick(1<<20, 8<<20, 64<<20),
-		WriteBufferBytes:               pick(64<<10, 256<<10, 1<<20, 32<<20),
-		MaxWriteBufferNumber:           int(pick(2, 3, 6)),
-		MaxBackgroundJobs:              int(pick(1, 2, 4)),
-		BloomBitsPerKey:                int(pick(0, 1, 10, 20)),
-		Compression:                    []rocksdb.Compression{rocksdb.NoCompression, rocksdb.SnappyCompression, rocksdb.LZ4Compression, rocksdb.ZSTDCompression}[o.rng.IntN(4)],
+		BlockCacheBytes:      pick(1<<20, 8<<20, 64<<20),
+		WriteBufferBytes:     pick(64<<10, 256<<10, 1<<20, 32<<20),
+		MaxWriteBufferNumber: int(pick(2, 3, 6)),
+		MaxBackgroundJobs:    int(pick(1, 2, 4)),
+		BloomBitsPerKey:      int(pick(0, 1, 10, 20)),
+		Compression: []rocksdb.Compression{
+			rocksdb.NoCompression, rocksdb.SnappyCompression, rocksdb.LZ4Compression, rocksdb.ZSTDCompression,
+		}[o.rng.IntN(4)],
 		Level0FileNumCompactionTrigger: trigger,
 		Level0SlowdownWritesTrigger:    slowdown,
 		Level0StopWritesTrigger:        slowdown + int(pick(1, 16)),
@@ -139,13 +145,21 @@ func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 		r.sides[i] = s
 		s.open()
 		t.Cleanup(func() { _ = s.machine.Close() }) // a failed run may already have closed the state machine
-		if err := s.machine.Bootstrap(77, []state.Member{{ID: 10, PeerURLs: []string{"http://a:1"}}, {ID: 20, PeerURLs: []string{"http://b:1"}}}); err != nil {
+		if err := s.machine.Bootstrap(77,
+			[]state.Member{{ID: 10, PeerURLs: []string{"http://a:1"}}, {ID: 20, PeerURLs: []string{"http://b:1"}}}); err != nil {
 			t.Fatal(err)
 		}
 		s.durable = 1
 	}
 	r.index, r.logStart = 2, 1
-	r.log = []logged{{entry: state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{10, 20})}}}}
+	r.log = []logged{
+		{
+			entry: state.Entry{
+				Index: 2, Term: 1,
+				Commands: []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{10, 20})},
+			},
+		},
+	}
 	return r
 }
 
@@ -311,7 +325,8 @@ func (s *side) install(from *side) {
 	snap, err := from.machine.Snapshot()
 	s.run.must(err)
 	var stream bytes.Buffer
-	s.run.must(errors.Join(WriteSnapshot(&stream, state.MaxSupportedFeatureLevel, metamorphicGroup(s.run.seed), snap.Index, snap.Term, snap), snap.Close()))
+	s.run.must(errors.Join(WriteSnapshot(&stream, state.MaxSupportedFeatureLevel, metamorphicGroup(s.run.seed),
+		snap.Index, snap.Term, snap), snap.Close()))
 	imported, err := s.engines.BeginImport()
 	s.run.must(err)
 	index, _, err := ReadSnapshot(&stream, metamorphicGroup(s.run.seed), imported.Engine)

@@ -88,7 +88,10 @@ type ProposalTracker struct {
 // NewProposalTracker returns the ProposalTracker for a member that is starting. origin is stored in each
 // proposed entry, and must differ from the value used at any earlier startup.
 func NewProposalTracker(origin state.ProposerID) *ProposalTracker {
-	return &ProposalTracker{proposer: origin, nextSeq: 1, pendingBytesLimit: maxPendingProposalBytes, inflightEntriesBySeq: map[uint64]*pendingEntry{}, queuedCommands: newFairQueue()}
+	return &ProposalTracker{
+		proposer: origin, nextSeq: 1, pendingBytesLimit: maxPendingProposalBytes,
+		inflightEntriesBySeq: map[uint64]*pendingEntry{}, queuedCommands: newFairQueue(),
+	}
 }
 
 // Add queues a command to be proposed, and returns the waiter that will receive the reply. The caller must
@@ -133,7 +136,8 @@ func (p *ProposalTracker) add(w *ProposalWaiter) error {
 	switch {
 	case p.stopped:
 		return ErrStopped
-	case p.pendingCount.Load() >= maxPendingProposals || p.pendingBytes >= p.pendingBytesLimit || !p.queuedCommands.hasCapacityFor(w.command.Keyspace, p.pendingBytesLimit):
+	case p.pendingCount.Load() >= maxPendingProposals || p.pendingBytes >= p.pendingBytesLimit ||
+		!p.queuedCommands.hasCapacityFor(w.command.Keyspace, p.pendingBytesLimit):
 		p.failedCount.Add(1)
 		return ErrTooManyRequests
 	}
@@ -166,7 +170,8 @@ func (p *ProposalTracker) abandon(w *ProposalWaiter) ReplyReceiver {
 	if w.entry != nil {
 		return receiver
 	}
-	if p.abandonedWaiterCount++; p.abandonedWaiterCount > abandonedWaiterSweepThreshold+(p.queuedCommands.len()+len(p.queuedMemberChanges))/2 {
+	if p.abandonedWaiterCount++; p.abandonedWaiterCount > abandonedWaiterSweepThreshold+
+		(p.queuedCommands.len()+len(p.queuedMemberChanges))/2 {
 		p.queuedCommands.removeFinishedWaiters()
 		p.queuedMemberChanges, p.abandonedWaiterCount = removeFinishedWaiters(p.queuedMemberChanges), 0
 	}

@@ -172,7 +172,10 @@ func TestAbandonedProposalsDoNotLeak(t *testing.T) {
 	if len(p.inflightEntriesBySeq) != 0 || p.pendingBytes != 0 {
 		t.Fatalf("%d tickets and %d bytes are left", len(p.inflightEntriesBySeq), p.pendingBytes)
 	}
-	p.deliverEntryResults(p.proposer, seq, func(int) ProposalReply { t.Error("a forgotten proposal is replied to"); return ProposalReply{} })
+	p.deliverEntryResults(p.proposer, seq, func(int) ProposalReply {
+		t.Error("a forgotten proposal is replied to")
+		return ProposalReply{}
+	})
 
 	// Without a leader, no entry is proposed.
 	kept, err := p.Add(put("kept"))

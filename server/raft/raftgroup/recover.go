@@ -96,7 +96,8 @@ func CheckLog(log *wal.Group) error {
 	}
 	hard := log.HardState()
 	if hard.GetCommit() > last || hard.GetTerm() < term {
-		return fmt.Errorf("%w: the hard state has commit index %d and term %d, but the log ends at index %d of term %d", ErrLogInconsistent, hard.GetCommit(), hard.GetTerm(), last, term)
+		return fmt.Errorf("%w: the hard state has commit index %d and term %d, but the log ends at index %d of term %d",
+			ErrLogInconsistent, hard.GetCommit(), hard.GetTerm(), last, term)
 	}
 	return nil
 }

@@ -107,7 +107,9 @@ func TestCheckLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = log.Append([]wal.Write{{GroupID: logGroup, HardState: &raftpb.HardState{Term: &c.term, Commit: &c.commit}, SyncCommitIndex: true, Entries: c.entries}})
+		err = log.Append([]wal.Write{
+			{GroupID: logGroup, HardState: &raftpb.HardState{Term: &c.term, Commit: &c.commit}, SyncCommitIndex: true, Entries: c.entries},
+		})
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}

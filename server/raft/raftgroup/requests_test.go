@@ -149,7 +149,8 @@ func (g *requestGenerator) command(term uint64) state.Command {
 	case n < 906:
 		return encode(state.KindCompact, &pb.CompactionRequest{Revision: g.revision()})
 	case n < 915:
-		return state.NewLeaseCheckpointCommand(term-uint64(g.rng.IntN(2)), []lease.Checkpoint{{ID: lease.ID(g.lease()), RemainingTTLSeconds: g.rng.Int64N(1 << 33)}, {ID: lease.ID(g.lease())}})
+		return state.NewLeaseCheckpointCommand(term-uint64(g.rng.IntN(2)),
+			[]lease.Checkpoint{{ID: lease.ID(g.lease()), RemainingTTLSeconds: g.rng.Int64N(1 << 33)}, {ID: lease.ID(g.lease())}})
 	case n < 945:
 		return encode(state.KindLeaseGrant, &pb.LeaseGrantRequest{ID: g.lease(), TTL: g.rng.Int64N(1 << 34)})
 	case n < 955:
@@ -184,7 +185,9 @@ func (g *requestGenerator) authCommand() state.Command {
 	case 3:
 		return encode(state.KindAuthenticate, &pb.InternalAuthenticateRequest{Name: g.user(), SimpleToken: "t"})
 	case 4, 5:
-		return encode(state.KindUserAdd, &pb.AuthUserAddRequest{Name: g.user(), HashedPassword: "aGFzaA==", Options: &authpb.UserAddOptions{NoPassword: g.oneIn(3)}})
+		return encode(state.KindUserAdd, &pb.AuthUserAddRequest{
+			Name: g.user(), HashedPassword: "aGFzaA==", Options: &authpb.UserAddOptions{NoPassword: g.oneIn(3)},
+		})
 	case 6:
 		return encode(state.KindUserDelete, &pb.AuthUserDeleteRequest{Name: g.user()})
 	case 7:
@@ -198,7 +201,8 @@ func (g *requestGenerator) authCommand() state.Command {
 	case 11:
 		return encode(state.KindRoleDelete, &pb.AuthRoleDeleteRequest{Role: g.role()})
 	case 12:
-		return encode(state.KindRoleRevokePermission, &pb.AuthRoleRevokePermissionRequest{Role: g.role(), Key: perm.Key, RangeEnd: perm.RangeEnd})
+		return encode(state.KindRoleRevokePermission,
+			&pb.AuthRoleRevokePermissionRequest{Role: g.role(), Key: perm.Key, RangeEnd: perm.RangeEnd})
 	}
 	return encode(state.KindRoleGrantPermission, &pb.AuthRoleGrantPermissionRequest{Name: g.role(), Perm: perm})
 }

@@ -50,7 +50,9 @@ func (r *restartableMember) open() {
 	// Make the new directories durable, as package node does at startup.
 	check(errors.Join(err, r.disk.SyncDir(".")))
 	r.image = errNotAsked
-	r.machine, err = r.engines.OpenStateMachine(state.Options{Engine: r.engine, Group: testGroup, OnCheckpointLoad: func(err error) { r.image = err }})
+	r.machine, err = r.engines.OpenStateMachine(state.Options{
+		Engine: r.engine, Group: testGroup, OnCheckpointLoad: func(err error) { r.image = err },
+	})
 	check(err)
 	if index, _ := r.machine.AppliedIndexAndTerm(); index == 0 {
 		one := uint64(1)
@@ -105,9 +107,11 @@ func TestPrepareRestart(t *testing.T) {
 	// The second iteration restarts without any changes in between.
 	for range 2 {
 		r.open()
-		if index, _ := r.machine.AppliedIndexAndTerm(); r.image != nil || r.machine.CheckpointAppliedIndex() != 4 || index != 4 || r.flushed != 4 ||
+		if index, _ := r.machine.AppliedIndexAndTerm(); r.image != nil || r.machine.CheckpointAppliedIndex() != 4 ||
+			index != 4 || r.flushed != 4 ||
 			r.log.Group(logGroup).FirstIndex() != 5 || r.machine.KV().Rev() != 4 {
-			t.Fatalf("opened at index %d, %d of it flushed, image %v of %d, log from %d", index, r.flushed, r.image, r.machine.CheckpointAppliedIndex(), r.log.Group(logGroup).FirstIndex())
+			t.Fatalf("opened at index %d, %d of it flushed, image %v of %d, log from %d", index, r.flushed, r.image,
+				r.machine.CheckpointAppliedIndex(), r.log.Group(logGroup).FirstIndex())
 		}
 		if err := errors.Join(r.prepareRestart(), r.close()); err != nil {
 			t.Fatal(err)
@@ -131,7 +135,8 @@ func TestPrepareRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.open()
-	if c, err := r.machine.KV().Range([]byte("c"), nil, mvcc.RangeOptions{}); err != nil || r.image != nil || r.flushed != 5 || r.machine.CheckpointAppliedIndex() != 4 || len(c.KVs) != 1 || c.KVs[0].ModRevision != 5 {
+	if c, err := r.machine.KV().Range([]byte("c"), nil, mvcc.RangeOptions{}); err != nil || r.image != nil ||
+		r.flushed != 5 || r.machine.CheckpointAppliedIndex() != 4 || len(c.KVs) != 1 || c.KVs[0].ModRevision != 5 {
 		t.Errorf("%d is flushed, image: %v of %d; c is %v, %v", r.flushed, r.image, r.machine.CheckpointAppliedIndex(), c.KVs, err)
 	}
 }

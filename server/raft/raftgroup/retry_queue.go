@@ -67,7 +67,8 @@ func (b *proposalRetryQueue) addDroppedEntries(p *ProposalTracker, entries []*ra
 			p.markUnsent(seq)
 			b.localProposalSeqs = append(b.localProposalSeqs, seq)
 		} else if len(b.forwardedEntries) == 0 || b.forwardedBytes+len(e.GetData()) <= p.pendingBytesLimit {
-			b.forwardedEntries = append(b.forwardedEntries, droppedForwardedEntry{e, b.currentTick + forwardedEntryTTLElectionTimeouts*b.electionTicks})
+			b.forwardedEntries = append(b.forwardedEntries,
+				droppedForwardedEntry{e, b.currentTick + forwardedEntryTTLElectionTimeouts*b.electionTicks})
 			b.forwardedBytes += len(e.GetData())
 		}
 	}
@@ -94,7 +95,8 @@ func (r *Group) HandleUnsentProposal(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := r.Proposals.isOwnEntry(e); own {
 			r.Proposals.markUnsent(seq)
-			r.proposalRetries.localProposalSeqs, r.proposalRetries.isLeaderUnreachable = append(r.proposalRetries.localProposalSeqs, seq), true
+			r.proposalRetries.localProposalSeqs, r.proposalRetries.isLeaderUnreachable =
+				append(r.proposalRetries.localProposalSeqs, seq), true
 		}
 	}
 }

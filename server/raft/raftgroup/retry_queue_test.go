@@ -132,7 +132,9 @@ func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
 			t.Fatal(err)
 		}
 		data, _ := other.buildNextEntry()
-		if err := r.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &from, To: &r.memberID, Entries: []*raftpb.Entry{{Data: data}}}); err != nil {
+		if err := r.Step(&raftpb.Message{
+			Type: raftpb.MsgProp.Enum(), From: &from, To: &r.memberID, Entries: []*raftpb.Entry{{Data: data}},
+		}); err != nil {
 			t.Fatal(err)
 		}
 	}

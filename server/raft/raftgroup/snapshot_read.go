@@ -60,7 +60,8 @@ func (r *snapshotReader) readHeader(g state.GroupID) (index, term uint64, err er
 	case string(b[:n]) != snapshotMagic || crc32.Checksum(b, crc32cTable) != binary.BigEndian.Uint32(h[snapshotHeaderBytes:]):
 		return 0, 0, fmt.Errorf("%w: the header has a wrong magic number or checksum", ErrSnapshotCorrupt)
 	case r.version != snapshotVersionUncompressed && r.version != snapshotVersionCompressed:
-		return 0, 0, fmt.Errorf("raftgroup: the snapshot has format %d, but this version reads formats up to %d", r.version, snapshotVersionCompressed)
+		return 0, 0, fmt.Errorf("raftgroup: the snapshot has format %d, but this version reads formats up to %d",
+			r.version, snapshotVersionCompressed)
 	case binary.BigEndian.Uint32(b[n+1:]) != uint32(g):
 		return 0, 0, fmt.Errorf("raftgroup: the snapshot belongs to group %d, not to group %d", binary.BigEndian.Uint32(b[n+1:]), g)
 	}

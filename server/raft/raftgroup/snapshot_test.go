@@ -34,7 +34,8 @@ func fill(t *testing.T, e engine.Engine, rows int) {
 	t.Helper()
 	b := engine.NewBatch()
 	for i := range rows {
-		b.Put(engine.Space(i%engine.SpaceCount), testGroup.Prefix().NewKey(fmt.Appendf(nil, "%06d", i)), bytes.Repeat([]byte{byte(i)}, i%700))
+		b.Put(engine.Space(i%engine.SpaceCount), testGroup.Prefix().NewKey(fmt.Appendf(nil, "%06d", i)),
+			bytes.Repeat([]byte{byte(i)}, i%700))
 	}
 	b.Put(engine.MetaSpace, engine.KeyPrefix(8).NewKey([]byte("other group")), []byte("x"))
 	if err := e.Apply(b); err != nil {

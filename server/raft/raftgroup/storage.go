@@ -43,7 +43,8 @@ func (s *raftStorage) detectLostEntries(m *raftpb.Message) bool {
 	if last == 0 {
 		cause = ErrDataLost
 	}
-	s.fatalErr = fmt.Errorf("%w: this member has acknowledged the entries up to index %d, but its log ends at %d", cause, m.GetCommit(), last)
+	s.fatalErr = fmt.Errorf("%w: this member has acknowledged the entries up to index %d, but its log ends at %d",
+		cause, m.GetCommit(), last)
 	return true
 }
 

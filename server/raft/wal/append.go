@@ -20,7 +20,8 @@ func (l *Log) needsDiskWrite(writes []Write) bool {
 		if hard == (hardState{}) {
 			continue
 		}
-		if hard.term != g.latestHardState.term || hard.vote != g.latestHardState.vote || (w.SyncCommitIndex && hard.commit > g.durableState.hardState.commit) {
+		if hard.term != g.latestHardState.term || hard.vote != g.latestHardState.vote ||
+			(w.SyncCommitIndex && hard.commit > g.durableState.hardState.commit) {
 			return true
 		}
 	}
@@ -54,7 +55,8 @@ func (l *Log) writeAppend(writes []Write) error {
 // it for a torn write. The mark is not synced, and the next append overwrites it.
 func (l *Log) writeSyncMark() error {
 	s := l.tailSegment()
-	mark := appendRecord(make([]byte, 0, recordHeaderBytes), s.endOffset, s.checksumSeed, l.nextAppendNumber, true, &record{kind: recordSyncMark})
+	mark := appendRecord(make([]byte, 0, recordHeaderBytes), s.endOffset, s.checksumSeed, l.nextAppendNumber, true,
+		&record{kind: recordSyncMark})
 	if _, err := s.file.WriteAt(mark, s.endOffset); err != nil {
 		return fmt.Errorf("write %s at offset %d: %w", s.path, s.endOffset, err)
 	}

@@ -79,7 +79,8 @@ func (d *payloadDecoder) readPosition() Position {
 
 func (d *payloadDecoder) readEntries(c *record) {
 	first, count, zero := d.readUint64(), d.readUint32(), d.readUint32()
-	if d.isMalformed || zero != 0 || count == 0 || int64(count) > int64(len(d.unread)/entryHeaderBytes) || first == 0 || first+uint64(count) < first {
+	if d.isMalformed || zero != 0 || count == 0 || int64(count) > int64(len(d.unread)/entryHeaderBytes) ||
+		first == 0 || first+uint64(count) < first {
 		d.isMalformed = true
 		return
 	}

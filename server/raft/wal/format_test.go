@@ -44,7 +44,8 @@ func TestRecordsRoundTrip(t *testing.T) {
 		}
 		got, err := decodePayload(h, b[recordHeaderBytes:][:h.payloadBytes], base+8+recordHeaderBytes)
 		must(t, err)
-		if got.kind != c.kind || got.groupID != c.groupID || got.logPosition != c.logPosition || got.lastIndex != c.lastIndex || (got.hardState == nil) != (c.hardState == nil) || got.hardState != nil && *got.hardState != *c.hardState {
+		if got.kind != c.kind || got.groupID != c.groupID || got.logPosition != c.logPosition || got.lastIndex != c.lastIndex ||
+			(got.hardState == nil) != (c.hardState == nil) || got.hardState != nil && *got.hardState != *c.hardState {
 			t.Fatalf("record %d: %+v, want %+v", i, got, c)
 		}
 		if diff := diffEntries(got.entries, c.entries); diff != "" {

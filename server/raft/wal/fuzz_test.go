@@ -21,7 +21,8 @@ func damageLog(f *testing.F, closed bool) (d *memdisk.FS, complete, torn content
 	l := mustOpen(f, testOptions(d))
 	g := l.Group(7)
 	must(f, l.Append([]Write{{GroupID: 7, HardState: hard(1, 2, 0), Entries: makeEntries(1, 1, 6, 300)}}))
-	must(f, l.Append([]Write{{GroupID: 7, HardState: hard(1, 2, 5), SyncCommitIndex: true}, {GroupID: 9, Entries: makeEntries(1, 1, 2, 10)}}))
+	must(f,
+		l.Append([]Write{{GroupID: 7, HardState: hard(1, 2, 5), SyncCommitIndex: true}, {GroupID: 9, Entries: makeEntries(1, 1, 2, 10)}}))
 	must(f, l.Append([]Write{{GroupID: 7, Entries: makeEntries(7, 2, 8, 200)}}))
 	must(f, l.Append([]Write{{GroupID: 7, Entries: makeEntries(12, 3, 2, 100)}}))
 	torn = mustContent(f, g)

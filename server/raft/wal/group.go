@@ -136,7 +136,8 @@ func (g *Group) publishRecord(c *record, seg *segment, cacheLimit int64) error {
 	switch c.kind {
 	case recordEntries:
 		if first := c.entries[0].GetIndex(); first <= g.lastCompacted.Index {
-			return fmt.Errorf("entries from index %d were being appended while the log was compacted to index %d", first, g.lastCompacted.Index)
+			return fmt.Errorf("entries from index %d were being appended while the log was compacted to index %d",
+				first, g.lastCompacted.Index)
 		}
 		g.addEntries(c, seg, cacheLimit)
 		if g.firstNeededSegmentSeq == 0 {
@@ -189,7 +190,8 @@ func (g *Group) addEntries(c *record, seg *segment, cacheLimit int64) {
 	total := g.cumulativeBytesAt(g.lastIndex())
 	for i, e := range c.entries {
 		total += int64(c.entryExtents[i].sizeBytes)
-		g.entryLocations = append(g.entryLocations, entryLocation{term: e.GetTerm(), seg: seg, cumulativeBytes: total, entryExtent: c.entryExtents[i]})
+		g.entryLocations = append(g.entryLocations,
+			entryLocation{term: e.GetTerm(), seg: seg, cumulativeBytes: total, entryExtent: c.entryExtents[i]})
 		g.entryCacheBytes += cachedEntryBytes(e)
 	}
 	g.entryCache = append(g.entryCache, c.entries...)
@@ -266,7 +268,8 @@ func (g *Group) compact(index uint64) (enqueue bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if index > g.lastIndex() {
-		return false, fmt.Errorf("compact group %d to index %d, which is beyond its last index %d: %w", g.id, index, g.lastIndex(), raft.ErrUnavailable)
+		return false, fmt.Errorf("compact group %d to index %d, which is beyond its last index %d: %w", g.id, index,
+			g.lastIndex(), raft.ErrUnavailable)
 	}
 	if index <= g.lastCompacted.Index {
 		return false, nil

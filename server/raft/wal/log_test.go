@@ -50,7 +50,9 @@ func TestReadsAgreeWithRaftsMemoryStorage(t *testing.T) {
 			g, want := l.Group(3), raft.NewMemoryStorage()
 			confChange := entry(7, 3, "")
 			confChange.Type, confChange.Data = raftpb.EntryConfChange.Enum(), nil
-			for _, entries := range [][]*raftpb.Entry{makeEntries(1, 1, 8, 20), makeEntries(5, 2, 2, 300), {confChange}, makeEntries(8, 3, 4, 0)} {
+			for _, entries := range [][]*raftpb.Entry{
+				makeEntries(1, 1, 8, 20), makeEntries(5, 2, 2, 300), {confChange}, makeEntries(8, 3, 4, 0),
+			} {
 				must(t, l.Append([]Write{{GroupID: 9, Entries: entries}, {GroupID: 3, Entries: entries}}))
 				must(t, want.Append(entries))
 			}
@@ -271,11 +273,21 @@ func TestFailuresPoison(t *testing.T) {
 		write Write
 		want  string
 	}{
-		"sync fails":       {func(d *memdisk.FS) { d.FailSyncAfter(0) }, Write{GroupID: 1, Entries: makeEntries(1, 1, 1, 10)}, "input/output"},
-		"disk is full":     {func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{GroupID: 1, Entries: makeEntries(2, 1, 1, 3000)}, "create log segment /data/wal/00000000000000000002.log of 4096 bytes"},
-		"gap":              {func(*memdisk.FS) {}, Write{GroupID: 1, Entries: makeEntries(3, 1, 1, 10)}, "are not contiguous"},
-		"not contiguous":   {func(*memdisk.FS) {}, Write{GroupID: 1, Entries: []*raftpb.Entry{entry(2, 1, ""), entry(4, 1, "")}}, "found entry 4 where entry 3 was expected"},
-		"before the first": {func(*memdisk.FS) {}, Write{GroupID: 1, ResetTo: &Position{5, 5}, Entries: makeEntries(5, 1, 1, 1)}, "are not contiguous"},
+		"sync fails": {
+			func(d *memdisk.FS) { d.FailSyncAfter(0) }, Write{GroupID: 1, Entries: makeEntries(1, 1, 1, 10)}, "input/output",
+		},
+		"disk is full": {
+			func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{GroupID: 1, Entries: makeEntries(2, 1, 1, 3000)},
+			"create log segment /data/wal/00000000000000000002.log of 4096 bytes",
+		},
+		"gap": {func(*memdisk.FS) {}, Write{GroupID: 1, Entries: makeEntries(3, 1, 1, 10)}, "are not contiguous"},
+		"not contiguous": {
+			func(*memdisk.FS) {}, Write{GroupID: 1, Entries: []*raftpb.Entry{entry(2, 1, ""), entry(4, 1, "")}},
+			"found entry 4 where entry 3 was expected",
+		},
+		"before the first": {
+			func(*memdisk.FS) {}, Write{GroupID: 1, ResetTo: &Position{5, 5}, Entries: makeEntries(5, 1, 1, 1)}, "are not contiguous",
+		},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

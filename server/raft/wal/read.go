@@ -111,7 +111,8 @@ func readAdjacentEntries(dst []*raftpb.Entry, index uint64, locations []entryLoc
 	start, end, n := first.segmentOffset, first.endOffset(), 1
 	for n < len(locations) {
 		p := locations[n]
-		if p.seg != first.seg || p.segmentOffset < end || p.segmentOffset-end > maxReadGapBytes || p.endOffset()-start > maxCoalescedReadBytes {
+		if p.seg != first.seg || p.segmentOffset < end || p.segmentOffset-end > maxReadGapBytes ||
+			p.endOffset()-start > maxCoalescedReadBytes {
 			break
 		}
 		end = p.endOffset()
@@ -138,5 +139,6 @@ func verifyAndDecodeEntry(b []byte, p entryLocation, index uint64) (*raftpb.Entr
 	if e := d.readEntry(index); crc32.Checksum(b, crc32cTable) == p.crc && !d.isMalformed && len(d.unread) == 0 {
 		return e, nil
 	}
-	return nil, fmt.Errorf("%s: offset %d: %w: entry %d has a wrong checksum or is malformed", p.seg.path, p.segmentOffset, ErrCorrupt, index)
+	return nil, fmt.Errorf("%s: offset %d: %w: entry %d has a wrong checksum or is malformed", p.seg.path,
+		p.segmentOffset, ErrCorrupt, index)
 }

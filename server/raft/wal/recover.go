@@ -178,7 +178,8 @@ func (l *Log) openSegment(seq uint64, first bool, prev *segmentReplayer) (*segme
 		return nil, corruptionError(s.path, 0, "the segment belongs to another log or has a different sequence number (%d)", h.seq)
 	}
 	if h.firstAppendNumber != l.nextAppendNumber {
-		return nil, corruptionError(prev.seg.path, prev.firstInvalidOffset, "append %d is corrupt or missing: the next segment begins with append %d", l.nextAppendNumber, h.firstAppendNumber)
+		return nil, corruptionError(prev.seg.path, prev.firstInvalidOffset,
+			"append %d is corrupt or missing: the next segment begins with append %d", l.nextAppendNumber, h.firstAppendNumber)
 	}
 	s.checksumSeed = epochCRC(h.checksumEpoch)
 	return r, nil
@@ -194,7 +195,8 @@ func (l *Log) checkNoEntriesMissing() error {
 		}
 		first := g.entryLocations[0].seg
 		if first == nil {
-			return corruptionError(l.segments[0].path, segmentHeaderBytes, "entry %d of group %d is in an earlier segment, which is missing", g.lastCompacted.Index+1, g.id)
+			return corruptionError(l.segments[0].path, segmentHeaderBytes,
+				"entry %d of group %d is in an earlier segment, which is missing", g.lastCompacted.Index+1, g.id)
 		}
 		g.firstNeededSegmentSeq = first.seq
 	}

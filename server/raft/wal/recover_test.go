@@ -31,7 +31,9 @@ func writeLog(t testing.TB, d disk.FS, count int) []appendLocation {
 		}))
 		one, two := l.Group(1).entryLocations[i], l.Group(2).entryLocations[2*i]
 		first := one.segmentOffset - entriesHeaderBytes - encodedHardStateBytes - recordHeaderBytes
-		all = append(all, appendLocation{one.seg.path, first, l.tailSegment().endOffset, []int64{first, two.segmentOffset - entriesHeaderBytes - recordHeaderBytes}})
+		all = append(all, appendLocation{
+			one.seg.path, first, l.tailSegment().endOffset, []int64{first, two.segmentOffset - entriesHeaderBytes - recordHeaderBytes},
+		})
 	}
 	return all
 }
@@ -290,7 +292,8 @@ func TestGolden(t *testing.T) {
 	if one.compacted != (Position{4, 1}) || one.hard != (hardState{3, 2, 20}) {
 		t.Errorf("group 1: %+v, %+v", one.compacted, one.hard)
 	}
-	if diff := diffEntries(two.entries, makeEntries(11, 4, 1, 0)); diff != "" || two.compacted != (Position{10, 4}) || two.hard != (hardState{}) {
+	if diff := diffEntries(two.entries, makeEntries(11, 4, 1, 0)); diff != "" || two.compacted != (Position{10, 4}) ||
+		two.hard != (hardState{}) {
 		t.Errorf("group 2: %+v, %+v, %s", two.compacted, two.hard, diff)
 	}
 	must(t, l.Close())
@@ -302,9 +305,13 @@ func writeGolden(t *testing.T, dir string) {
 	o := testOptions(disk.OS())
 	o.Dir = dir
 	l := mustOpen(t, o)
-	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(1, 0, 0), Entries: makeEntries(1, 1, 6, 200)}, {GroupID: 2, Entries: makeEntries(1, 1, 1, 9)}}))
+	must(t, l.Append([]Write{
+		{GroupID: 1, HardState: hard(1, 0, 0), Entries: makeEntries(1, 1, 6, 200)}, {GroupID: 2, Entries: makeEntries(1, 1, 1, 9)},
+	}))
 	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(2, 1, 4), Entries: makeEntries(5, 2, 4, 200)}}))
-	must(t, l.Append([]Write{{GroupID: 2, ResetTo: &Position{10, 4}, Entries: makeEntries(11, 4, 1, 0)}, {GroupID: 1, HardState: hard(3, 2, 4)}}))
+	must(t, l.Append([]Write{
+		{GroupID: 2, ResetTo: &Position{10, 4}, Entries: makeEntries(11, 4, 1, 0)}, {GroupID: 1, HardState: hard(3, 2, 4)},
+	}))
 	must(t, l.Compact(1, 4))
 	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(9, 3, 12, 200)}}))
 	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(3, 2, 20)}}))

@@ -35,7 +35,8 @@ func (r *segmentReplayer) replay() error {
 		}
 		for i := range r.pendingRecords {
 			if err := r.applyRecord(&r.pendingRecords[i]); err != nil {
-				return corruptionError(r.seg.path, r.seg.endOffset, "append %d, group %d: %v", r.log.nextAppendNumber, r.pendingRecords[i].groupID, err)
+				return corruptionError(r.seg.path, r.seg.endOffset, "append %d, group %d: %v", r.log.nextAppendNumber,
+					r.pendingRecords[i].groupID, err)
 			}
 		}
 		r.endsWithSyncMark = len(r.pendingRecords) == 1 && r.pendingRecords[0].kind == recordSyncMark
@@ -136,7 +137,8 @@ func (r *segmentReplayer) repairTornTail() error {
 				"the segment is missing, but the previous segment records that it was created")
 		}
 		if h.appendNumber > torn {
-			return corruptionError(r.seg.path, r.firstInvalidOffset, "append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.appendNumber, at)
+			return corruptionError(r.seg.path, r.firstInvalidOffset,
+				"append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.appendNumber, at)
 		}
 		tornEnd = max(tornEnd, at+h.sizeBytes())
 	}
@@ -184,7 +186,8 @@ func (r *segmentReplayer) zeroFileRange(from, to int64) error {
 	if from == to {
 		return nil
 	}
-	r.log.opts.Logger.Warn("raft log: removed a torn write at the end of the WAL; it was never acknowledged, so no data is lost", "segment", r.seg.path, "offset", from, "size_bytes", to-from)
+	r.log.opts.Logger.Warn("raft log: removed a torn write at the end of the WAL; it was never acknowledged, so no data is lost",
+		"segment", r.seg.path, "offset", from, "size_bytes", to-from)
 	for at := from; at < to; at += zeroBufferBytes {
 		if _, err := r.seg.file.WriteAt(zeroBuffer[:min(zeroBufferBytes, to-at)], at); err != nil {
 			return fmt.Errorf("remove a torn write from %s: %w", r.seg.path, err)

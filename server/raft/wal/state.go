@@ -20,14 +20,16 @@ func (s *groupLogState) applyRecord(c *record) error {
 	case recordEntries:
 		first := c.entries[0].GetIndex()
 		if first <= s.lastCompacted.Index || first > s.lastIndex+1 {
-			return fmt.Errorf("entries from index %d are not contiguous with a log of entries %d to %d", first, s.lastCompacted.Index+1, s.lastIndex)
+			return fmt.Errorf("entries from index %d are not contiguous with a log of entries %d to %d", first,
+				s.lastCompacted.Index+1, s.lastIndex)
 		}
 		next.lastIndex = first + uint64(len(c.entries)) - 1
 	case recordReset:
 		next.lastCompacted, next.lastIndex = c.logPosition, c.logPosition.Index
 	case recordCompact:
 		if c.logPosition.Index < s.lastCompacted.Index || c.logPosition.Index > s.lastIndex {
-			return fmt.Errorf("cannot compact to index %d: the log contains entries %d to %d", c.logPosition.Index, s.lastCompacted.Index+1, s.lastIndex)
+			return fmt.Errorf("cannot compact to index %d: the log contains entries %d to %d", c.logPosition.Index,
+				s.lastCompacted.Index+1, s.lastIndex)
 		}
 		next.lastCompacted = c.logPosition
 	case recordCheckpoint:

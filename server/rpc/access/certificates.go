@@ -15,7 +15,8 @@ var (
 	errNoClientCertificate = status.Error(codes.Unauthenticated, "this keyspace requires TLS and a client certificate signed by its own CA")
 	// ErrReconnectRequired means that the connection's certificate is no longer trusted, but the client may be
 	// accepted if it reconnects with its current certificate.
-	ErrReconnectRequired = status.Error(codes.Unavailable, "the keyspace's client CAs have changed since this connection was established; reconnect")
+	ErrReconnectRequired = status.Error(codes.Unavailable,
+		"the keyspace's client CAs have changed since this connection was established; reconnect")
 )
 
 // CATracker records which client CAs have been configured on keyspaces. A TLS handshake verifies a client

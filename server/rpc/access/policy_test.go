@@ -12,7 +12,9 @@ import (
 )
 
 func TestQuotaOfKeyspaces(t *testing.T) {
-	for _, c := range []struct{ members, cas, want int64 }{{8000, 0, 2000}, {8000, 50, 50}, {8000, -1, -1}, {-1, 0, -1}, {-9, 0, -1}, {-1, 50, 50}} {
+	for _, c := range []struct{ members, cas, want int64 }{
+		{8000, 0, 2000}, {8000, 50, 50}, {8000, -1, -1}, {-1, 0, -1}, {-9, 0, -1}, {-1, 50, 50},
+	} {
 		r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{QuotaBytes: c.cas}}, c.members, nil)
 		if r.QuotaBytes != c.want {
 			t.Errorf("members %d, keyspace %d: the quota is %d, want %d", c.members, c.cas, r.QuotaBytes, c.want)
@@ -93,7 +95,8 @@ func TestRefund(t *testing.T) {
 	if waits() || !waits() {
 		t.Error("a turn was returned twice, or not at all")
 	}
-	NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).RefundRequestTokens(1) // a refund is harmless if there is no rate limit
+	// A refund is harmless if there is no rate limit.
+	NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).RefundRequestTokens(1)
 }
 
 // If stream messages queued behind unary requests, a client could not renew its leases in time.

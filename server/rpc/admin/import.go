@@ -32,7 +32,9 @@ const importCleanupTimeout = 10 * time.Second
 
 // Import first spools the snapshot to this member's disk and validates all of it. It then proposes the
 // contents in small batches, so that other writes are not delayed for long.
-func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
+func (s *KeyspacesServer) Import(
+	stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse],
+) (err error) {
 	// The upload can take longer than the caller's token is valid.
 	ctx := s.opts.DefaultServer.WithIdentityCache(stream.Context())
 	if err := s.authorizeImport(ctx); err != nil {
@@ -78,7 +80,9 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 
 // importSnapshotFile checks the contents of a snapshot and loads them into the keyspace. It returns the number of keys
 // whose lease is missing from the snapshot.
-func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, file *etcdsnap.File, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
+func (s *KeyspacesServer) importSnapshotFile(
+	ctx context.Context, file *etcdsnap.File, r *metastorepb.KeyspaceImportRequest,
+) (leaseless int, err error) {
 	if s.tenantRestore != nil {
 		if err := s.tenantRestore.checkSnapshotLimits(ctx, file); err != nil {
 			return 0, err
@@ -123,7 +127,9 @@ func unknownImportOutcomeHint(restore bool) string {
 // beginImport creates the keyspace into which the snapshot is loaded. The cluster deletes incomplete
 // keyspaces that no member is importing, so beginImport also marks the import as running until end is called.
 // For a tenant's restore, it retries while the keyspace is being moved or restored.
-func (s *KeyspacesServer) beginImport(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
+func (s *KeyspacesServer) beginImport(
+	ctx context.Context, r *metastorepb.KeyspaceImportRequest,
+) (k *state.Keyspace, end func(), err error) {
 	for since := time.Now(); ; {
 		end = s.opts.Catalog.BeginImport(r.Name)
 		// Create the keyspace even if the client cancels. Otherwise it could be created without this member
@@ -150,7 +156,8 @@ func (s *KeyspacesServer) createImportTarget(ctx context.Context, r *metastorepb
 		return s.createKeyspace(ctx, r.Name, r.Settings, true)
 	}
 	if r.Settings != nil {
-		return nil, status.Error(codes.InvalidArgument, "settings cannot be specified for a restore, because the keyspace keeps its current settings")
+		return nil, status.Error(codes.InvalidArgument,
+			"settings cannot be specified for a restore, because the keyspace keeps its current settings")
 	}
 	if k := s.opts.Catalog.FindKeyspace(r.Name); k != nil && !k.Replication().IsWritable() {
 		return nil, status.Errorf(codes.FailedPrecondition, "keyspace %q cannot be restored, because it is a replica or is fenced", r.Name)

@@ -47,7 +47,8 @@ func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDel
 	case r.Now && deleted != nil:
 		// Require the ID before purging a soft-deleted keyspace. Otherwise, retrying a successful delete
 		// would purge an older keyspace that had the same name.
-		return nil, status.Errorf(codes.NotFound, "keyspace %q not found, but a soft-deleted keyspace has that name; to purge it, specify its ID, %d", r.Name, deleted.ID)
+		return nil, status.Errorf(codes.NotFound,
+			"keyspace %q not found, but a soft-deleted keyspace has that name; to purge it, specify its ID, %d", r.Name, deleted.ID)
 	}
 	if err != nil {
 		return nil, addKeyspaceNameToError(rpcerr.ToGRPC(err), r.Name)
@@ -55,7 +56,9 @@ func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDel
 	return resp, nil
 }
 
-func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceUndeleteRequest) (*metastorepb.KeyspaceUndeleteResponse, error) {
+func (s *KeyspacesServer) Undelete(
+	ctx context.Context, r *metastorepb.KeyspaceUndeleteRequest,
+) (*metastorepb.KeyspaceUndeleteResponse, error) {
 	if _, err := s.opts.DefaultServer.KeyspaceForRead(ctx, false); err != nil {
 		return nil, err
 	}
@@ -106,7 +109,8 @@ func (s *KeyspacesServer) softDeletedPurgeHint() string {
 	for _, k := range all {
 		size += k.SizeBytes
 	}
-	return fmt.Sprintf(", %d of them by soft-deleted keyspaces; to purge the oldest, run: metastore keyspace delete %s --now --id=%d", size, all[0].Name, all[0].ID)
+	return fmt.Sprintf(", %d of them by soft-deleted keyspaces; to purge the oldest, run: metastore keyspace delete %s --now --id=%d",
+		size, all[0].Name, all[0].ID)
 }
 
 // listSoftDeletedKeyspaces describes all soft-deleted keyspaces.

@@ -17,7 +17,9 @@ import (
 // Compact compacts a keyspace on behalf of a cluster administrator, who does not need the tenant's
 // credentials.
 
-func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCompactRequest) (*metastorepb.KeyspaceCompactResponse, error) {
+func (s *KeyspacesServer) Compact(
+	ctx context.Context, r *metastorepb.KeyspaceCompactRequest,
+) (*metastorepb.KeyspaceCompactResponse, error) {
 	k, err := s.currentKeyspace(ctx, r.Name)
 	if err != nil {
 		return nil, err
@@ -63,7 +65,8 @@ func (s *KeyspacesServer) disarmAlarms(ctx context.Context, k *state.Keyspace, k
 		if kind != pb.AlarmType_NONE && a.Alarm != kind {
 			continue
 		}
-		if err := s.proposeInKeyspace(ctx, k, state.KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.MemberID, Alarm: a.Alarm}); err != nil {
+		if err := s.proposeInKeyspace(ctx, k, state.KindAlarm,
+			&pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.MemberID, Alarm: a.Alarm}); err != nil {
 			return err
 		}
 	}

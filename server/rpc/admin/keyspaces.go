@@ -51,7 +51,9 @@ func (s *KeyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCre
 
 // createKeyspace creates a keyspace. If the cluster's feature level is too low to support keyspaces,
 // createKeyspace first raises the feature level.
-func (s *KeyspacesServer) createKeyspace(ctx context.Context, name string, requested *metastorepb.KeyspaceSettings, importing bool) (*state.Keyspace, error) {
+func (s *KeyspacesServer) createKeyspace(
+	ctx context.Context, name string, requested *metastorepb.KeyspaceSettings, importing bool,
+) (*state.Keyspace, error) {
 	if err := state.CheckKeyspaceName(name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
@@ -71,7 +73,8 @@ func (s *KeyspacesServer) createKeyspace(ctx context.Context, name string, reque
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.opts.Catalog.CreateKeyspace(ctx, identity, state.KeyspaceInfo{Name: name, Settings: settings.ApplyTo(state.KeyspaceSettings{}), Importing: importing})
+	k, err := s.opts.Catalog.CreateKeyspace(ctx, identity,
+		state.KeyspaceInfo{Name: name, Settings: settings.ApplyTo(state.KeyspaceSettings{}), Importing: importing})
 	if err != nil {
 		return k, addKeyspaceNameToError(rpcerr.ToGRPC(err), name)
 	}
@@ -111,7 +114,10 @@ func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.Keyspace
 	if certs, err := access.ParseCertificates(r.ClientCa); err != nil || len(certs) == 0 && len(r.ClientCa) > 0 {
 		return c, status.Error(codes.InvalidArgument, "client_ca is invalid: it must be empty or contain PEM-encoded certificates")
 	}
-	return state.SettingsChange{QuotaBytes: r.QuotaBytes, RequestsPerSecond: r.RequestsPerSecond, MaxWatchers: r.Watchers, ClientCA: r.ClientCa, HistoryRetentionSeconds: r.HistorySeconds}, nil
+	return state.SettingsChange{
+		QuotaBytes: r.QuotaBytes, RequestsPerSecond: r.RequestsPerSecond, MaxWatchers: r.Watchers,
+		ClientCA: r.ClientCa, HistoryRetentionSeconds: r.HistorySeconds,
+	}, nil
 }
 
 // checkHistorySettingSupported rejects a change of the history_seconds setting until the cluster's feature level
@@ -213,7 +219,9 @@ func (s *KeyspacesServer) proposeSettings(ctx context.Context, c state.Command) 
 // The command returns the settings that it replaced. If they are not the expected ones, updateSettingsByFullReplace
 // proposes again with both changes merged. A change can still be lost if this member stops in between, or if
 // more than two members change settings concurrently.
-func (s *KeyspacesServer) updateSettingsByFullReplace(ctx context.Context, k *state.Keyspace, name string, change state.SettingsChange) error {
+func (s *KeyspacesServer) updateSettingsByFullReplace(
+	ctx context.Context, k *state.Keyspace, name string, change state.SettingsChange,
+) error {
 	select {
 	case s.settingsLock <- struct{}{}:
 		defer func() { <-s.settingsLock }()
@@ -298,7 +306,9 @@ func AuthStateVersion(k *state.Keyspace) uint64 {
 }
 
 // Export streams the same snapshot that the tenant would get from Maintenance.Snapshot.
-func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
+func (s *KeyspacesServer) Export(
+	r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse],
+) error {
 	ctx := s.opts.DefaultServer.WithIdentityCache(stream.Context())
 	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 		return err
@@ -312,7 +322,9 @@ func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream gr
 			return rpcerr.ToGRPC(err)
 		}
 	}
-	return api.ExportSnapshot(ctx, func() error { return s.opts.DefaultServer.RequireAdmin(ctx) }, func(chunk []byte, remaining int64) error {
+	return api.ExportSnapshot(ctx, func() error {
+		return s.opts.DefaultServer.RequireAdmin(ctx)
+	}, func(chunk []byte, remaining int64) error {
 		if s.opts.DefaultServer.RequiresAdminCA(ctx) {
 			if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 				return err

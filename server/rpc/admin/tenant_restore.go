@@ -59,7 +59,8 @@ func (r *tenantRestore) acquireRestoreLock(ctx context.Context) (end func(), err
 func (r *tenantRestore) resolveKeyspaceName(first *metastorepb.KeyspaceImportRequest) error {
 	name := r.tenant.Backend().Info().Name
 	if !first.Restore {
-		return status.Error(codes.PermissionDenied, "only cluster administrators may import keyspaces; this endpoint can only restore its own keyspace")
+		return status.Error(codes.PermissionDenied,
+			"only cluster administrators may import keyspaces; this endpoint can only restore its own keyspace")
 	}
 	if first.Name != "" && first.Name != name {
 		return status.Errorf(codes.PermissionDenied, "this endpoint serves keyspace %q and cannot restore keyspace %q", name, first.Name)
@@ -88,7 +89,8 @@ func (r *tenantRestore) checkSnapshotLimits(ctx context.Context, file *etcdsnap.
 	quota := r.tenant.QuotaBytes()
 	switch {
 	case d.AuthMemoryBytes > access.MaxAuthStoreBytes:
-		return status.Errorf(codes.ResourceExhausted, "the users and roles in the snapshot exceed the limit of %d bytes per keyspace", access.MaxAuthStoreBytes)
+		return status.Errorf(codes.ResourceExhausted,
+			"the users and roles in the snapshot exceed the limit of %d bytes per keyspace", access.MaxAuthStoreBytes)
 	case d.RowCount > mvcc.MaxKeys:
 		return errTooManyRevisions
 	case quota >= 0 && d.TotalRowBytes > quota:

@@ -18,7 +18,9 @@ type UpgradesServer struct {
 func NewUpgradesServer(o Options) *UpgradesServer { return &UpgradesServer{opts: o} }
 
 func (s *UpgradesServer) Status(ctx context.Context, _ *metastorepb.UpgradeStatusRequest) (*metastorepb.UpgradeStatusResponse, error) {
-	resp := &metastorepb.UpgradeStatusResponse{Level: uint32(s.opts.Backend.Keyspace().FeatureLevel()), NewestLevel: uint32(state.MaxSupportedFeatureLevel)}
+	resp := &metastorepb.UpgradeStatusResponse{
+		Level: uint32(s.opts.Backend.Keyspace().FeatureLevel()), NewestLevel: uint32(state.MaxSupportedFeatureLevel),
+	}
 	for _, l := range s.opts.Backend.MemberFeatureLevels(ctx) {
 		m := &metastorepb.MemberLevel{Id: l.Member.ID, Name: l.Member.Name, Version: l.Version, Level: uint32(l.MaxSupportedLevel)}
 		if l.Err != nil {

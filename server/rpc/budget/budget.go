@@ -180,7 +180,9 @@ func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <
 			b.largeResponsePermit.isPreemptible = false
 		case needsPermit:
 			b.finishBuildingResponse(d)
-			d.largeResponsePermit = &largeResponsePermit{holderKeyspaceID: d.keyspaceID, preemptibleAfter: time.Now().Add(b.WaitTimeout / 10)}
+			d.largeResponsePermit = &largeResponsePermit{
+				holderKeyspaceID: d.keyspaceID, preemptibleAfter: time.Now().Add(b.WaitTimeout / 10),
+			}
 			b.largeResponsePermit = d.largeResponsePermit
 		case d.heldBytes > 0:
 			b.addBytesWithoutPermit(d, n)

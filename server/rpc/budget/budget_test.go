@@ -85,8 +85,10 @@ func TestLargeResponsesFinish(t *testing.T) {
 				})
 			}
 			running.Wait()
-			if b.UsedBytes() != 0 || b.largeResponsePermit != nil || b.bytesReservedWithoutPermit != 0 || len(b.bytesWithoutPermitByKeyspace) != 0 {
-				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(), b.bytesReservedWithoutPermit, b.bytesWithoutPermitByKeyspace, b.largeResponsePermit)
+			if b.UsedBytes() != 0 || b.largeResponsePermit != nil || b.bytesReservedWithoutPermit != 0 ||
+				len(b.bytesWithoutPermitByKeyspace) != 0 {
+				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(),
+					b.bytesReservedWithoutPermit, b.bytesWithoutPermitByKeyspace, b.largeResponsePermit)
 			}
 		})
 	}
@@ -234,7 +236,8 @@ func TestBudgetWaits(t *testing.T) {
 			t.Errorf("after there was room: %v", err)
 		}
 		began := time.Now()
-		if err := reserve(t.Context(), "d", 800); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) || time.Since(began) != defaultWaitTimeout {
+		if err := reserve(t.Context(), "d", 800); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) ||
+			time.Since(began) != defaultWaitTimeout {
 			t.Errorf("without room: %v after %s", err, time.Since(began))
 		}
 		ctx, cancel := context.WithCancel(t.Context())

@@ -32,11 +32,13 @@ type MethodMetrics struct {
 // NewGRPCMetrics creates the metrics. histograms enables the latency histogram.
 func NewGRPCMetrics(histograms bool) *GRPCMetrics {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"grpc_type", "grpc_service", "grpc_method"}, labels...))
+		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help},
+			append([]string{"grpc_type", "grpc_service", "grpc_method"}, labels...))
 	}
 	m := &GRPCMetrics{
-		rpcsStarted:      counter("grpc_server_started_total", "Total number of RPCs started on the server."),
-		rpcsHandled:      counter("grpc_server_handled_total", "Total number of RPCs completed on the server, regardless of success or failure.", "grpc_code"),
+		rpcsStarted: counter("grpc_server_started_total", "Total number of RPCs started on the server."),
+		rpcsHandled: counter("grpc_server_handled_total",
+			"Total number of RPCs completed on the server, regardless of success or failure.", "grpc_code"),
 		messagesReceived: counter("grpc_server_msg_received_total", "Total number of RPC stream messages received on the server."),
 		messagesSent:     counter("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server."),
 	}
@@ -75,7 +77,8 @@ func (m *GRPCMetrics) ForMethod(service string, method grpc.MethodInfo) *MethodM
 	labels := []string{grpcTypeLabel(method), service, method.Name}
 	c := &MethodMetrics{
 		labelValues: labels, grpcMetrics: m,
-		RPCsStarted: m.rpcsStarted.WithLabelValues(labels...), MessagesReceived: m.messagesReceived.WithLabelValues(labels...), MessagesSent: m.messagesSent.WithLabelValues(labels...),
+		RPCsStarted:      m.rpcsStarted.WithLabelValues(labels...),
+		MessagesReceived: m.messagesReceived.WithLabelValues(labels...), MessagesSent: m.messagesSent.WithLabelValues(labels...),
 	}
 	for code := codes.OK; code <= codes.Unauthenticated; code++ {
 		handled := m.rpcsHandled.WithLabelValues(append(labels, code.String())...)

@@ -65,16 +65,20 @@ func NewRequestMetrics() *RequestMetrics {
 			"Response latency distribution in seconds for each type.", 0.001, 14), []string{"type", "success"}),
 		rangeDuration: prometheus.NewHistogramVec(histogramOptions("etcd_server_range_duration_seconds",
 			"The latency distribution of range reads, excluding the wait for a linearizable read.", 0.0001, 20), []string{"success"}),
-		HashDuration:     newHistogram("etcd_mvcc_hash_duration_seconds", "The latency distribution of storage hash operation.", 0.01, 15),
-		HashKVDuration:   newHistogram("etcd_mvcc_hash_rev_duration_seconds", "The latency distribution of storage hash by revision operation.", 0.01, 15),
-		SnapshotDuration: newHistogram("etcd_disk_backend_snapshot_duration_seconds", "The latency distribution of snapshots sent to clients.", 0.01, 17),
+		HashDuration: newHistogram("etcd_mvcc_hash_duration_seconds", "The latency distribution of storage hash operation.", 0.01, 15),
+		HashKVDuration: newHistogram("etcd_mvcc_hash_rev_duration_seconds",
+			"The latency distribution of storage hash by revision operation.", 0.01, 15),
+		SnapshotDuration: newHistogram("etcd_disk_backend_snapshot_duration_seconds",
+			"The latency distribution of snapshots sent to clients.", 0.01, 17),
 		streamFailures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_network_server_stream_failures_total", Help: "The total number of stream failures from the local server.",
 		}, []string{"Type", "API"}),
 		watchSendDurations: watchSendMetrics{
-			eventsSendDuration:   newWatchSendHistogram("watch_stream_duration_seconds", "the events of a watch response"),
-			perEventSendDuration: newWatchSendHistogram("watch_stream_duration_per_event_seconds", "the events of a watch response, per event"),
-			controlSendDuration:  newWatchSendHistogram("control_stream_duration_seconds", "the response to a watch create or cancel request"),
+			eventsSendDuration: newWatchSendHistogram("watch_stream_duration_seconds", "the events of a watch response"),
+			perEventSendDuration: newWatchSendHistogram("watch_stream_duration_per_event_seconds",
+				"the events of a watch response, per event"),
+			controlSendDuration: newWatchSendHistogram("control_stream_duration_seconds",
+				"the response to a watch create or cancel request"),
 			progressSendDuration: newWatchSendHistogram("progress_duration_seconds", "a watch progress notification"),
 		},
 	}
@@ -88,9 +92,12 @@ func newWatchSendHistogram(name, what string) prometheus.Histogram {
 
 // Register adds the metrics to a registry.
 func (c *RequestMetrics) Register(r *prometheus.Registry) error {
-	return errors.Join(r.Register(c.clientRequestsTotal), r.Register(c.requestDuration), r.Register(c.rangeDuration), r.Register(c.HashDuration),
-		r.Register(c.HashKVDuration), r.Register(c.SnapshotDuration), r.Register(c.streamFailures), r.Register(c.watchSendDurations.eventsSendDuration),
-		r.Register(c.watchSendDurations.perEventSendDuration), r.Register(c.watchSendDurations.controlSendDuration), r.Register(c.watchSendDurations.progressSendDuration))
+	return errors.Join(r.Register(c.clientRequestsTotal), r.Register(c.requestDuration), r.Register(c.rangeDuration),
+		r.Register(c.HashDuration),
+		r.Register(c.HashKVDuration), r.Register(c.SnapshotDuration), r.Register(c.streamFailures),
+		r.Register(c.watchSendDurations.eventsSendDuration),
+		r.Register(c.watchSendDurations.perEventSendDuration), r.Register(c.watchSendDurations.controlSendDuration),
+		r.Register(c.watchSendDurations.progressSendDuration))
 }
 
 // RequestCounter returns the request counter for an RPC kind ("unary" or "stream") and the API version in the
@@ -113,7 +120,9 @@ func (c *RequestMetrics) ObserveProposal(kind state.CommandKind, took time.Durat
 func (c *RequestMetrics) ObserveRequest(name string, took time.Duration, err error) {
 	o, known := c.durationObserversByType.Load(name)
 	if !known {
-		o, _ = c.durationObserversByType.LoadOrStore(name, &[2]prometheus.Observer{c.requestDuration.WithLabelValues(name, "false"), c.requestDuration.WithLabelValues(name, "true")})
+		o, _ = c.durationObserversByType.LoadOrStore(name, &[2]prometheus.Observer{
+			c.requestDuration.WithLabelValues(name, "false"), c.requestDuration.WithLabelValues(name, "true"),
+		})
 	}
 	succeeded := 0
 	if err == nil {

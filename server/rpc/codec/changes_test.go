@@ -14,7 +14,10 @@ import (
 // budget until they are sent.
 func TestChangesOnTheWire(t *testing.T) {
 	const few, many = 10, 2 * budget.MaxBudgetExemptBytes
-	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.MaxBudgetExemptBytes}, {many, 0, many, many}, {budget.MaxBudgetExemptBytes, budget.MaxBudgetExemptBytes}} {
+	for _, sizes := range [][]int{
+		{many}, {few, many}, {many, few}, {many, budget.MaxBudgetExemptBytes}, {many, 0, many, many},
+		{budget.MaxBudgetExemptBytes, budget.MaxBudgetExemptBytes},
+	} {
 		want := &metastorepb.ChangesResponse{ClusterId: 7, More: true, Deleted: []uint32{3}}
 		for i, n := range sizes {
 			want.Keyspaces = append(want.Keyspaces, &metastorepb.KeyspaceChanges{
@@ -40,7 +43,8 @@ func TestChangesOnTheWire(t *testing.T) {
 		b[:last].Free()
 		unsent := memory.UsedBytes()
 		if b[last:].Free(); unsent < size || memory.UsedBytes() != 0 {
-			t.Errorf("rows of %v bytes: %d bytes count before the last large part is sent, and %d after; want all, and none", sizes, unsent, memory.UsedBytes())
+			t.Errorf("rows of %v bytes: %d bytes count before the last large part is sent, and %d after; want all, and none",
+				sizes, unsent, memory.UsedBytes())
 		}
 	}
 }

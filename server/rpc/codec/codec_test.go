@@ -42,7 +42,9 @@ func TestSmallResponsesOnTheWire(t *testing.T) {
 
 // A RangeRequest that is reused for decoding keeps no fields of the previous request.
 func FuzzDecodeRange(f *testing.F) {
-	for _, r := range []*pb.RangeRequest{{}, {Key: []byte("k")}, {Key: []byte("k"), Serializable: true}, {Key: []byte("k"), Serializable: true, KeysOnly: true}} {
+	for _, r := range []*pb.RangeRequest{
+		{}, {Key: []byte("k")}, {Key: []byte("k"), Serializable: true}, {Key: []byte("k"), Serializable: true, KeysOnly: true},
+	} {
 		b := encoded(f, r)
 		f.Add(b)
 		f.Add(b[:max(len(b)-1, 0)])

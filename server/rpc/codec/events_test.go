@@ -15,17 +15,25 @@ import (
 func TestSharedEventsOnTheWire(t *testing.T) {
 	events := func(revs ...int64) (list []*mvccpb.Event) {
 		for _, rev := range revs {
-			list = append(list, &mvccpb.Event{Type: mvccpb.Event_EventType(rev % 2), Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: rev}})
+			list = append(list, &mvccpb.Event{
+				Type: mvccpb.Event_EventType(rev % 2), Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: rev},
+			})
 		}
 		return list
 	}
 	for _, want := range []*pb.WatchResponse{
 		{Header: &pb.ResponseHeader{}, Events: events(2)},
-		{Header: &pb.ResponseHeader{ClusterId: 1 << 63, MemberId: 7, Revision: 1 << 40, RaftTerm: 300}, WatchId: 1<<63 - 1, Events: events(5, 6, 7)},
+		{
+			Header:  &pb.ResponseHeader{ClusterId: 1 << 63, MemberId: 7, Revision: 1 << 40, RaftTerm: 300},
+			WatchId: 1<<63 - 1, Events: events(5, 6, 7),
+		},
 		{Header: &pb.ResponseHeader{ClusterId: 1, Revision: 1}, WatchId: 128, Events: events(8, 9)},
 	} {
 		last := len(want.Events) - 1
-		coded := &WatchEventsResponse{Header: want.Header, WatchID: want.WatchId, Parts: []*watch.SharedEvents{{List: want.Events[:last]}, {List: want.Events[last:]}}}
+		coded := &WatchEventsResponse{
+			Header: want.Header, WatchID: want.WatchId,
+			Parts: []*watch.SharedEvents{{List: want.Events[:last]}, {List: want.Events[last:]}},
+		}
 		b, err := New().Marshal(coded)
 		if err != nil {
 			t.Fatal(err)

@@ -98,7 +98,8 @@ func (x *stream) markRequestComplete() {
 // half of maxConnRequestBytes. Beyond that, only one stream at a time gets a large window, and only once
 // running handlers have freed most of their request memory.
 func (c *conn) canGrantRecvWindow(n int) bool {
-	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 || c.largeWindowStreamCount == 0 && c.fullyReceivedRequestBytes <= maxConnRequestBytes/4
+	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 ||
+		c.largeWindowStreamCount == 0 && c.fullyReceivedRequestBytes <= maxConnRequestBytes/4
 }
 
 // extendRecvWindow grants the client more receive window on a stream, either now or once memory is available.

@@ -112,7 +112,10 @@ func TestAbandonedHandlersBlockNewRPCs(t *testing.T) {
 	if heard := w.readReply(); heard != ":status=200 data:7 grpc-status=0" {
 		t.Errorf("the next call: %s", heard)
 	}
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.handlersRunningAfterReset == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool {
+		u := c.usageNow()
+		return u.handlersRunningAfterReset == 0 && u.requestBytes == 0
+	})
 }
 
 // A call ends at its deadline even if its request is incomplete, or if it may not start yet.
@@ -172,7 +175,8 @@ func TestRequestMemoryFollowsData(t *testing.T) {
 			t.Errorf("%d bytes of memory for %d received bytes", in.sizeBytes(), sent)
 		}
 	}
-	if st := in.appendData(message[sent:], 2<<20); st != nil || len(in.messages) != 1 || !bytes.Equal(in.messages[0].data, message[messagePrefixBytes:]) {
+	if st := in.appendData(message[sent:], 2<<20); st != nil || len(in.messages) != 1 ||
+		!bytes.Equal(in.messages[0].data, message[messagePrefixBytes:]) {
 		t.Errorf("%d messages, %v", len(in.messages), st)
 	}
 }
@@ -368,7 +372,10 @@ func TestHeaderCacheIsBounded(t *testing.T) {
 	call(1, pb.KV_Put_FullMethodName, "")
 	before := heap()
 	id := uint32(3)
-	for _, path := range []string{pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.Maintenance_Status_FullMethodName, pb.Maintenance_Hash_FullMethodName} {
+	for _, path := range []string{
+		pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.Maintenance_Status_FullMethodName,
+		pb.Maintenance_Hash_FullMethodName,
+	} {
 		for _, size := range []int{900_000, 7_000, 6_000, 100} {
 			call(id, path, strings.Repeat(path[len(path)-1:], size))
 			id += 2
@@ -388,7 +395,9 @@ func TestManyRefusalsInOnePacket(t *testing.T) {
 	var packet bytes.Buffer
 	framer, n := http2.NewFramer(&packet, nil), uint32(2*writeBufferHighWatermarkBytes/maxRejectionMessageBytes)
 	for i := range n {
-		w.must(framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: w.fields(":path", path), EndHeaders: true, EndStream: true}))
+		w.must(framer.WriteHeaders(http2.HeadersFrameParam{
+			StreamID: 2*i + 1, BlockFragment: w.fields(":path", path), EndHeaders: true, EndStream: true,
+		}))
 	}
 	go func() { _, _ = w.nc.Write(packet.Bytes()) }() // an error shows up as missing responses below
 	for i := range n {

@@ -208,7 +208,10 @@ func deleteInline(ctx context.Context) InlineHandler {
 }
 
 func newEcho() echo {
-	return echo{release: make(chan struct{}), defragments: new(atomic.Int64), entered: make(chan struct{}, 1000), left: make(chan error, 1000), servedInline: new(atomic.Int64)}
+	return echo{
+		release: make(chan struct{}), defragments: new(atomic.Int64), entered: make(chan struct{}, 1000),
+		left: make(chan error, 1000), servedInline: new(atomic.Int64),
+	}
 }
 
 func registerEcho(r grpc.ServiceRegistrar, e echo) {

@@ -66,7 +66,8 @@ func (r *connReader) handleHeaders(id uint32) error {
 		if x.recvBuf.receivedEndStream {
 			return http2.StreamError{StreamID: id, Code: http2.ErrCodeStreamClosed}
 		}
-		if !r.headerEndsStream || r.headerFieldBytes > maxHeaderBytes || !areValidTrailers(r.headerFields) || x.reqHeader.contentLength > x.receivedBytes {
+		if !r.headerEndsStream || r.headerFieldBytes > maxHeaderBytes || !areValidTrailers(r.headerFields) ||
+			x.reqHeader.contentLength > x.receivedBytes {
 			return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 		}
 		r.handleEndStream(x)
@@ -186,7 +187,8 @@ func (r *connReader) openStream(id uint32, h *requestHeader) error {
 		r.streamToStart = x
 	default:
 		if h.expects100Continue {
-			*c.writeBuf = appendHeadersFrames(c.ensureWriteBuffer(), c.headerEncoder.encodeHTTPHeaders(http.StatusContinue, nil), c.peerSettings.maxFrameBytes, 0, id)
+			*c.writeBuf = appendHeadersFrames(c.ensureWriteBuffer(),
+				c.headerEncoder.encodeHTTPHeaders(http.StatusContinue, nil), c.peerSettings.maxFrameBytes, 0, id)
 		}
 		x.awaitingRequest = true
 		c.incompleteRequestCount++

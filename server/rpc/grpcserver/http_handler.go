@@ -55,7 +55,9 @@ func (x *stream) resetAfterPanic() {
 
 // newHTTPRequest builds the http.Request for the HTTP handler.
 func (x *stream) newHTTPRequest() (*http.Request, error) {
-	r := (&http.Request{Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, ContentLength: x.reqHeader.contentLength}).WithContext(x.ctx)
+	r := (&http.Request{
+		Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, ContentLength: x.reqHeader.contentLength,
+	}).WithContext(x.ctx)
 	for _, f := range x.reqHeader.fields {
 		switch f.Name {
 		case ":method":
@@ -185,7 +187,8 @@ func (w *httpResponseWriter) sendHeaders() {
 	}
 	w.stream.headersSent, c.keepalive.sentDataSinceClientPing = true, true
 	out := c.ensureWriteBuffer()
-	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeHTTPHeaders(w.statusCode, w.header), c.peerSettings.maxFrameBytes, 0, w.stream.id)
+	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeHTTPHeaders(w.statusCode, w.header),
+		c.peerSettings.maxFrameBytes, 0, w.stream.id)
 	c.scheduleWrite()
 }
 
@@ -205,7 +208,8 @@ func (w *httpResponseWriter) sendBody(b []byte) error {
 
 // finishResponse sends the rest of the response.
 func (w *httpResponseWriter) finishResponse() {
-	hasBody := w.statusCode != http.StatusNoContent && w.statusCode != http.StatusNotModified && (!w.isHeadRequest || len(w.bufferedBody) > 0)
+	hasBody := w.statusCode != http.StatusNoContent && w.statusCode != http.StatusNotModified &&
+		(!w.isHeadRequest || len(w.bufferedBody) > 0)
 	if !w.headersSent && w.header.Get("Content-Length") == "" && hasBody {
 		w.header.Set("Content-Length", strconv.Itoa(len(w.bufferedBody)))
 	}

@@ -18,7 +18,8 @@ import (
 func TestHTTP(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/echo", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Said", r.Header.Get("Said")+" "+r.Header.Get("Grpc-Timeout")+" "+r.Method+" "+r.Proto+" "+r.URL.RawQuery+" "+r.Host)
+		w.Header().Set("X-Said",
+			r.Header.Get("Said")+" "+r.Header.Get("Grpc-Timeout")+" "+r.Method+" "+r.Proto+" "+r.URL.RawQuery+" "+r.Host)
 		w.Header().Set("Connection", "close")
 		_, _ = io.Copy(w, r.Body)
 	})
@@ -75,7 +76,8 @@ func TestHTTP(t *testing.T) {
 		b, err := io.ReadAll(resp.Body)
 		var out bytes.Buffer
 		_ = resp.Header.WriteSubset(&out, map[string]bool{"Date": true})
-		return strings.Join([]string{resp.Status, out.String(), string(b[:min(len(b), 99)])}, "\n") + map[bool]string{true: "cut"}[err != nil]
+		return strings.Join([]string{resp.Status, out.String(), string(b[:min(len(b), 99)])}, "\n") +
+			map[bool]string{true: "cut"}[err != nil]
 	}
 	for _, c := range [][3]string{
 		{"GET", "/echo?a=b", ""}, {"POST", "/echo", "short"}, {"POST", "/echo", strings.Repeat("long ", 100_000)}, {"HEAD", "/echo", ""},

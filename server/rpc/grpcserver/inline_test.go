@@ -80,7 +80,10 @@ func TestRespondAfterConnectionCloses(t *testing.T) {
 	w.must(w.nc.Close())
 	<-forgotten
 	held.Respond(&pb.DeleteRangeResponse{}, nil)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.handlersRunningAfterReset == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool {
+		u := c.usageNow()
+		return u.handlersRunningAfterReset == 0 && u.requestBytes == 0
+	})
 }
 
 // If the client cancels after HandOffToWorker, the CancelListener must not end the RPC, because the handler
@@ -175,5 +178,8 @@ func TestRecycledStreamsGetOwnResponses(t *testing.T) {
 	}
 	clients.Wait()
 	c := r.onlyConn(t)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.handlersRunningAfterReset == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool {
+		u := c.usageNow()
+		return u.handlersRunningAfterReset == 0 && u.requestBytes == 0
+	})
 }

@@ -39,7 +39,9 @@ func TestInteroperability(t *testing.T) {
 // cancelFirst is a client interceptor that suppresses CloseSend on a canceled stream. gRPC's client handles a
 // cancellation on another goroutine, so CloseSend could reach the server first, and any server would then
 // correctly respond with OK.
-func cancelFirst(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+func cancelFirst(
+	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, cc, method, options...)
 	if err != nil {
 		return nil, err

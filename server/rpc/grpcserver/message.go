@@ -127,7 +127,8 @@ func (in *recvBuffer) endOfStreamError() error {
 // too small to be worth a WINDOW_UPDATE frame.
 func (in *recvBuffer) windowIncrement() int {
 	n := in.remainingMessageBytes + streamRecvWindowBytes - in.unreadBytes - in.recvWindowBytes
-	if in.receivedEndStream || in.unreadBytes >= streamRecvWindowBytes || n < streamRecvWindowBytes/2 && in.recvWindowBytes >= in.remainingMessageBytes {
+	if in.receivedEndStream || in.unreadBytes >= streamRecvWindowBytes ||
+		n < streamRecvWindowBytes/2 && in.recvWindowBytes >= in.remainingMessageBytes {
 		return 0
 	}
 	return max(n, 0)

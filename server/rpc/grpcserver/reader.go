@@ -76,7 +76,10 @@ type connReader struct {
 }
 
 func newConnReader(c *conn) *connReader {
-	r := &connReader{conn: c, bufReader: bufio.NewReaderSize(c, readBufferBytes), lastHeaderByPath: map[string]*requestHeader{}, headerBlockCache: headerBlockCache{}}
+	r := &connReader{
+		conn: c, bufReader: bufio.NewReaderSize(c, readBufferBytes), lastHeaderByPath: map[string]*requestHeader{},
+		headerBlockCache: headerBlockCache{},
+	}
 	r.framer = http2.NewFramer(nil, r.bufReader)
 	r.framer.SetReuseFrames()
 	r.framer.SetMaxReadFrameSize(initialMaxFrameBytes)
@@ -275,7 +278,8 @@ func (r *connReader) handleFrame(f http2.Frame) error {
 		if f.HasPriority() && f.Priority.StreamDep == f.StreamID {
 			return http2.ConnectionError(http2.ErrCodeProtocol)
 		}
-		r.headerFields, r.grpcTimeoutValue, r.headerFieldBytes, r.headerBlockBytes, r.headerEndsStream = r.headerFields[:0], "", 0, 0, f.StreamEnded()
+		r.headerFields, r.grpcTimeoutValue, r.headerFieldBytes, r.headerBlockBytes, r.headerEndsStream =
+			r.headerFields[:0], "", 0, 0, f.StreamEnded()
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.ContinuationFrame:
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())

@@ -61,7 +61,10 @@ func (h *requestHeader) setRejection(httpStatus int, code codes.Code, format str
 // parseRequestHeader validates the fields of a request in the same way as grpc.Server.
 func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
 	s, ctx := c.server, c.ctx
-	h := &requestHeader{fields: slices.Clone(fields), responseContentType: grpcContentType, rejectionHTTPStatus: http.StatusOK, isMalformed: !areHeaderFieldsWellFormed(fields), contentLength: -1}
+	h := &requestHeader{
+		fields: slices.Clone(fields), responseContentType: grpcContentType, rejectionHTTPStatus: http.StatusOK,
+		isMalformed: !areHeaderFieldsWellFormed(fields), contentLength: -1,
+	}
 	md, pseudo := metadata.MD{}, map[string]string{}
 	for _, f := range fields {
 		switch f.Name {
@@ -185,7 +188,8 @@ func (h *requestHeader) checkContentType(types []string) {
 func (h *requestHeader) checkAuthority(md metadata.MD) {
 	switch a, host := md[":authority"], md["host"]; {
 	case len(a) > 1 || len(host) > 1:
-		h.setRejection(http.StatusBadRequest, codes.Internal, "num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(a), len(host))
+		h.setRejection(http.StatusBadRequest, codes.Internal,
+			"num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(a), len(host))
 	case len(a)+len(host) == 0:
 		h.setRejection(http.StatusBadRequest, codes.Internal, "no host or :authority header present")
 	case len(a) == 0:

@@ -35,7 +35,8 @@ func TestClumsyClients(t *testing.T) {
 		seed = uint64(time.Now().UnixNano())
 	}
 	t.Logf("-clumsy.seed=%d", seed)
-	r := startWith(t, func(o *Options) { o.Credentials = secure{o.Credentials} }) // pretend to use TLS, which disables the limit on client pings
+	// Pretend to use TLS, which disables the limit on client pings.
+	r := startWith(t, func(o *Options) { o.Credentials = secure{o.Credentials} })
 	go func() {
 		for range r.entered { // without a reader, Compact would block here
 		}
@@ -70,7 +71,8 @@ func TestClumsyClients(t *testing.T) {
 	}
 	clumsy.Wait()
 	var now [3]int
-	for end := time.Now().Add(waitLimit / 3); now[0] == 0 || now[0] > begin[0]+20 || now[1] > begin[1]; now = r.leftBehind(t) { // allow 20 extra goroutines, because their number varies for the well-behaved clients
+	// Allow 20 extra goroutines, because their number varies for the well-behaved clients.
+	for end := time.Now().Add(waitLimit / 3); now[0] == 0 || now[0] > begin[0]+20 || now[1] > begin[1]; now = r.leftBehind(t) {
 		if time.Now().After(end) {
 			t.Errorf("%d goroutines, descriptors and bytes are left; there were %d", now, begin)
 			break
@@ -132,7 +134,9 @@ func (r *testServer) behaveWell(t *testing.T, stop context.Context, rng *rand.Ra
 			return
 		}
 		key := fmt.Sprint(rng.Int())
-		err := s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key)}}})
+		err := s.Send(&pb.WatchRequest{
+			RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key)}},
+		})
 		if resp, e := s.Recv(); err != nil || e != nil || resp.CancelReason != key {
 			t.Errorf("a watch: %v, %v", err, e)
 			return
@@ -205,13 +209,21 @@ func (c *clumsyClient) step() {
 	}
 	switch n := c.rng.IntN(12); {
 	case n < 5 || len(c.open) == 0:
-		path := []string{pb.KV_Put_FullMethodName, pb.KV_Range_FullMethodName, pb.KV_Compact_FullMethodName, pb.Watch_Watch_FullMethodName, pb.Maintenance_Snapshot_FullMethodName, "/no/such"}[c.rng.IntN(6)]
+		path := []string{
+			pb.KV_Put_FullMethodName, pb.KV_Range_FullMethodName, pb.KV_Compact_FullMethodName,
+			pb.Watch_Watch_FullMethodName, pb.Maintenance_Snapshot_FullMethodName, "/no/such",
+		}[c.rng.IntN(6)]
 		c.last += 2
 		c.block.Reset()
-		for _, f := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "a"}, {"content-type", grpcContentType}, {"grpc-timeout", fmt.Sprint(1+c.rng.IntN(50), "m")}} {
+		for _, f := range [][2]string{
+			{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "a"},
+			{"content-type", grpcContentType}, {"grpc-timeout", fmt.Sprint(1+c.rng.IntN(50), "m")},
+		} {
 			_ = c.fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]})
 		}
-		_ = c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: c.last, BlockFragment: c.block.Bytes(), EndHeaders: true, EndStream: c.rng.IntN(9) == 0})
+		_ = c.framer.WriteHeaders(http2.HeadersFrameParam{
+			StreamID: c.last, BlockFragment: c.block.Bytes(), EndHeaders: true, EndStream: c.rng.IntN(9) == 0,
+		})
 		c.open = append(c.open, c.last)
 		if c.rng.IntN(2) == 0 {
 			_ = c.framer.WriteData(c.last, true, emptyMessage)

@@ -102,7 +102,9 @@ func watchRaw(t *testing.T, addr string, e echo) *rawClient {
 }
 
 func watchRequest(t *testing.T, key string) []byte {
-	b, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key)}}})
+	b, err := proto.Marshal(&pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key)}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

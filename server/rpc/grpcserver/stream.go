@@ -193,7 +193,8 @@ func (x *stream) decodeRequest(m any) error {
 
 var (
 	statusOK               = status.New(codes.OK, "")
-	statusMultipleRequests = status.New(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC")
+	statusMultipleRequests = status.New(codes.Internal,
+		"cardinality violation: received multiple request messages for non-client-streaming RPC")
 )
 
 // endRPC sends the last message, if there is one, and the status.
@@ -301,7 +302,8 @@ func (x *stream) trySendNow(parts ...[]byte) bool {
 // canSendNow reports whether n bytes can be sent immediately in a single frame.
 func (x *stream) canSendNow(n int) bool {
 	c := x.conn
-	return x.unsentBytes == 0 && int64(n) <= min(x.sendWindowBytes, c.sendWindowBytes) && n <= c.peerSettings.maxFrameBytes && c.writeBufLen() <= maxWriteBufferBytes
+	return x.unsentBytes == 0 && int64(n) <= min(x.sendWindowBytes, c.sendWindowBytes) &&
+		n <= c.peerSettings.maxFrameBytes && c.writeBufLen() <= maxWriteBufferBytes
 }
 
 // queueMessage queues an encoded message, and sends it immediately if possible.
@@ -403,7 +405,8 @@ func (x *stream) sendStatusAndClose() {
 		httpStatus = x.reqHeader.rejectionHTTPStatus
 	}
 	out := c.ensureWriteBuffer()
-	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeTrailers(httpStatus, x.reqHeader, x.finalStatus, x.responseTrailer), c.peerSettings.maxFrameBytes, http2.FlagHeadersEndStream, x.id)
+	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeTrailers(httpStatus, x.reqHeader, x.finalStatus, x.responseTrailer),
+		c.peerSettings.maxFrameBytes, http2.FlagHeadersEndStream, x.id)
 	if !x.recvBuf.receivedEndStream {
 		c.queueRSTStream(x.id, http2.ErrCodeNo)
 	}

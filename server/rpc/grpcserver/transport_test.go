@@ -74,7 +74,9 @@ func TestCompressed(t *testing.T) {
 func TestResponseKindsAlternate(t *testing.T) {
 	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		kv := pb.NewKVClient(r.conn)
-		for i, options := range [][]grpc.CallOption{{grpc.UseCompressor(gzip.Name)}, {}, {grpc.CallContentSubtype("proto")}, {}, {grpc.UseCompressor(gzip.Name)}} {
+		for i, options := range [][]grpc.CallOption{
+			{grpc.UseCompressor(gzip.Name)}, {}, {grpc.CallContentSubtype("proto")}, {}, {grpc.UseCompressor(gzip.Name)},
+		} {
 			for range 3 {
 				if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}, options...); err != nil {
 					t.Fatalf("kind %d: %v", i, err)
@@ -116,7 +118,8 @@ func TestRefusals(t *testing.T) {
 		}
 		kv := pb.NewKVClient(r.conn)
 		_, err := kv.Put(ctx, &pb.PutRequest{Value: make([]byte, 5<<20)})
-		if want := "grpc: received message larger than max (5242885 vs. 4194304)"; status.Code(err) != codes.ResourceExhausted || status.Convert(err).Message() != want {
+		if want := "grpc: received message larger than max (5242885 vs. 4194304)"; status.Code(err) != codes.ResourceExhausted ||
+			status.Convert(err).Message() != want {
 			t.Errorf("5 MB: got %v", err)
 		}
 		if _, err := kv.Put(ctx, &pb.PutRequest{}); err != nil {

@@ -66,7 +66,8 @@ func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 	w := dialRaw(t, r.addr)
 	c := r.onlyConn(t)
 	w.must(w.nc.SetDeadline(time.Now().Add(waitLimit)))
-	settings := bytes.Repeat([]byte{0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0}, 4096) // the server must acknowledge each of these SETTINGS frames
+	// The server must acknowledge each of these SETTINGS frames.
+	settings := bytes.Repeat([]byte{0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0}, 4096)
 	for err := error(nil); err == nil; {
 		_, err = w.nc.Write(settings)
 	}
@@ -79,7 +80,10 @@ func TestUnreservedResponseLimit(t *testing.T) {
 	const size = 8 << 10
 	const calls = 2 * unbudgetedBytesAllowedPerConn / size
 	r := startWith(t, func(o *Options) { o.MaxUnbudgetedResponseBytes = unbudgetedBytesAllowedPerConn * 3 / 2 })
-	clients := []*rawClient{dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}), dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})}
+	clients := []*rawClient{
+		dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}),
+		dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}),
+	}
 	blocked := 0
 	for _, w := range clients {
 		for i := range uint32(calls) {

@@ -58,7 +58,10 @@ func (w *rawClient) must(err error) {
 // fields encodes the header fields of a Put. changes lists names and values to replace or add; an empty
 // value removes the field.
 func (w *rawClient) fields(changes ...string) []byte {
-	all := []string{":method", "POST", ":scheme", "http", ":path", "/etcdserverpb.KV/Put", ":authority", "a", "content-type", "application/grpc", "te", "trailers"}
+	all := []string{
+		":method", "POST", ":scheme", "http", ":path", "/etcdserverpb.KV/Put", ":authority", "a", "content-type",
+		"application/grpc", "te", "trailers",
+	}
 	for i := 0; i < len(changes); i += 2 {
 		known := false
 		for j := 0; j < len(all); j += 2 {
@@ -141,9 +144,15 @@ func TestRulesOfHTTP2(t *testing.T) {
 			w.must(w.encoder.WriteField(hpack.HeaderField{Name: "more", Value: "x"}))
 			w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: w.block.Bytes(), EndHeaders: true, EndStream: true}))
 		}, answered},
-		"no message":   {func(w *rawClient) { w.headers(1, true) }, ":status=200 grpc-status=13"},
-		"two messages": {func(w *rawClient) { w.headers(1, false); w.must(w.WriteData(1, true, make([]byte, 10))) }, ":status=200 grpc-status=13"},
-		"more to come": {func(w *rawClient) { w.headers(1, false); w.must(w.WriteData(1, false, make([]byte, 6))) }, ":status=200 grpc-status=13"},
+		"no message": {func(w *rawClient) { w.headers(1, true) }, ":status=200 grpc-status=13"},
+		"two messages": {func(w *rawClient) {
+			w.headers(1, false)
+			w.must(w.WriteData(1, true, make([]byte, 10)))
+		}, ":status=200 grpc-status=13"},
+		"more to come": {func(w *rawClient) {
+			w.headers(1, false)
+			w.must(w.WriteData(1, false, make([]byte, 6)))
+		}, ":status=200 grpc-status=13"},
 		"an empty encoding": {func(w *rawClient) {
 			w.fields()
 			w.must(w.encoder.WriteField(hpack.HeaderField{Name: "grpc-encoding"}))
@@ -182,8 +191,14 @@ func TestRulesOfHTTP2(t *testing.T) {
 			for w.WriteContinuation(1, false, nil) == nil { // send frames until the server closes the connection
 			}
 		}, "away:ENHANCE_YOUR_CALM"},
-		"half a message": {func(w *rawClient) { w.headers(1, false); w.must(w.WriteData(1, true, emptyMessage[:3])) }, ":status=200 grpc-status=13"},
-		"a wrong format": {func(w *rawClient) { w.headers(1, false); w.must(w.WriteData(1, true, []byte{9, 0, 0, 0, 0})) }, ":status=200 grpc-status=13"},
+		"half a message": {func(w *rawClient) {
+			w.headers(1, false)
+			w.must(w.WriteData(1, true, emptyMessage[:3]))
+		}, ":status=200 grpc-status=13"},
+		"a wrong format": {func(w *rawClient) {
+			w.headers(1, false)
+			w.must(w.WriteData(1, true, []byte{9, 0, 0, 0, 0}))
+		}, ":status=200 grpc-status=13"},
 		"a wrong type":   {func(w *rawClient) { w.headers(1, true, "content-type", "text/plain") }, ":status=415 grpc-status=3"},
 		"a wrong method": {func(w *rawClient) { w.headers(1, true, ":method", "GET") }, ":status=405 grpc-status=13"},
 		"no authority":   {func(w *rawClient) { w.headers(1, true, ":authority", "") }, ":status=400 grpc-status=13"},
@@ -215,10 +230,14 @@ func TestRulesOfHTTP2(t *testing.T) {
 			w.must(w.WriteData(1, true, make([]byte, initialMaxFrameBytes+1)))
 		}, "away:FRAME_SIZE_ERROR"},
 		"fields that are none": {func(w *rawClient) {
-			w.must(w.WriteRawFrame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, 1, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}))
+			w.must(w.WriteRawFrame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, 1,
+				[]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}))
 		}, "away:COMPRESSION_ERROR"},
-		"a window too large":     {func(w *rawClient) { w.must(w.WriteWindowUpdate(0, maxWindowBytes)) }, "away:FLOW_CONTROL_ERROR"},
-		"a stream's, too":        {func(w *rawClient) { w.headers(1, false); w.must(w.WriteWindowUpdate(1, maxWindowBytes)) }, "reset:FLOW_CONTROL_ERROR"},
+		"a window too large": {func(w *rawClient) { w.must(w.WriteWindowUpdate(0, maxWindowBytes)) }, "away:FLOW_CONTROL_ERROR"},
+		"a stream's, too": {func(w *rawClient) {
+			w.headers(1, false)
+			w.must(w.WriteWindowUpdate(1, maxWindowBytes))
+		}, "reset:FLOW_CONTROL_ERROR"},
 		"a continuation of none": {func(w *rawClient) { w.must(w.WriteContinuation(1, true, nil)) }, "away:PROTOCOL_ERROR"},
 		"data after the end": {func(w *rawClient) {
 			w.headers(1, false, ":path", "/etcdserverpb.KV/Compact") // the Compact handler blocks until the client cancels
@@ -239,7 +258,8 @@ func TestRulesOfHTTP2(t *testing.T) {
 // The server never sends more than the client's window allows.
 func TestClientWindowIsKept(t *testing.T) {
 	r := start(t, "transport")
-	w := dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 10}, http2.Setting{ID: http2.SettingHeaderTableSize, Val: 0})
+	w := dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 10},
+		http2.Setting{ID: http2.SettingHeaderTableSize, Val: 0})
 	request := append([]byte{0, 0, 0, 0, 23, 0x0a, 21}, "twenty-one bytes long"...) // a PutRequest with this key
 	binary.BigEndian.PutUint32(request[1:], uint32(len(request)-messagePrefixBytes))
 	w.headers(1, false)
@@ -294,7 +314,10 @@ func FuzzConnection(f *testing.F) {
 		_ = fr.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 3})
 		var block bytes.Buffer
 		e := hpack.NewEncoder(&block)
-		for _, field := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", "/etcdserverpb.Watch/Watch"}, {":authority", "a"}, {"content-type", "application/grpc"}} {
+		for _, field := range [][2]string{
+			{":method", "POST"}, {":scheme", "http"}, {":path", "/etcdserverpb.Watch/Watch"}, {":authority", "a"},
+			{"content-type", "application/grpc"},
+		} {
 			_ = e.WriteField(hpack.HeaderField{Name: field[0], Value: field[1]})
 		}
 		_ = fr.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: block.Bytes(), EndHeaders: true})

@@ -82,7 +82,8 @@ func (e *Endpoints) MetricsHandler() http.Handler { return e.newMetricsMux() }
 func (e *Endpoints) newMetricsMux() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.Handle("/health", allowOnlyGET(e.serveHealth))
-	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(e.opts.MetricsRegistry, promhttp.HandlerFor(e.opts.MetricsRegistry, promhttp.HandlerOpts{})))
+	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(e.opts.MetricsRegistry,
+		promhttp.HandlerFor(e.opts.MetricsRegistry, promhttp.HandlerOpts{})))
 	e.registerProbes(mux)
 	return mux
 }

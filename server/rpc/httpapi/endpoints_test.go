@@ -74,14 +74,29 @@ func TestGuard(t *testing.T) {
 		origin         string
 	}{
 		{"anything by default", HostAndCORSOptions{}, "GET", "http://any.test/version", nil, 200, "*"},
-		{"stars", HostAndCORSOptions{AllowedCORSOrigins: []string{"*"}, HostWhitelist: []string{"*"}}, "GET", "http://any.test/version", nil, 200, "*"},
-		{"a listed host", HostAndCORSOptions{HostWhitelist: []string{"a.test", "b.test"}}, "GET", "http://b.test:2379/version", nil, 200, "*"},
+		{
+			"stars", HostAndCORSOptions{AllowedCORSOrigins: []string{"*"}, HostWhitelist: []string{"*"}}, "GET",
+			"http://any.test/version", nil, 200, "*",
+		},
+		{
+			"a listed host", HostAndCORSOptions{HostWhitelist: []string{"a.test", "b.test"}}, "GET",
+			"http://b.test:2379/version", nil, 200, "*",
+		},
 		{"a listed IPv6 host", HostAndCORSOptions{HostWhitelist: []string{"::1"}}, "GET", "http://[::1]:2379/version", nil, 200, "*"},
 		{"a strange host", HostAndCORSOptions{HostWhitelist: []string{"a.test"}}, "GET", "http://b.test/version", nil, 421, ""},
 		{"a strange host with TLS", HostAndCORSOptions{HostWhitelist: []string{"a.test"}}, "GET", "https://b.test/version", nil, 200, "*"},
-		{"a listed origin", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "GET", "http://x/version", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80"},
-		{"a strange origin", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "GET", "http://x/version", map[string]string{"Origin": "http://b.test:80"}, 200, ""},
-		{"a browser asks first", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "OPTIONS", "http://x/v3/kv/range", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80"},
+		{
+			"a listed origin", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "GET",
+			"http://x/version", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80",
+		},
+		{
+			"a strange origin", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "GET",
+			"http://x/version", map[string]string{"Origin": "http://b.test:80"}, 200, "",
+		},
+		{
+			"a browser asks first", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "OPTIONS",
+			"http://x/v3/kv/range", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := doRequest(e.WithHostAndCORSChecks(e.HTTPHandler(), c.o), c.method, c.target, c.header)

@@ -60,7 +60,9 @@ type GatewayTarget struct {
 // NewGateway creates a JSON gateway to the gRPC services of g. defaultTarget is the keyspace that ServeHTTP
 // serves, and responses is the memory budget that JSON responses count against. Close the gateway before
 // stopping g.
-func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget GatewayTarget, responses *budget.Budget, l *slog.Logger) (*Gateway, error) {
+func NewGateway(
+	g interface{ Serve(net.Listener) error }, defaultTarget GatewayTarget, responses *budget.Budget, l *slog.Logger,
+) (*Gateway, error) {
 	lis := bufconn.Listen(gatewayBufferBytes)
 	conn, err := grpc.NewClient("passthrough:///gateway",
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }),
@@ -190,7 +192,9 @@ func forwardRequestInfo(ctx context.Context, opts []grpc.CallOption) (context.Co
 	return ctx, append(opts, grpc.CallAuthority(p.keyspaceHost)), nil
 }
 
-func unaryClientInterceptor(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func unaryClientInterceptor(
+	ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
 	ctx, opts, err := forwardRequestInfo(ctx, opts)
 	if err != nil {
 		return err
@@ -217,7 +221,9 @@ func unaryClientInterceptor(ctx context.Context, method string, req, reply any, 
 // Base64 adds a third, and the text is copied.
 const jsonToProtoSizeFactor = 4
 
-func streamClientInterceptor(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func streamClientInterceptor(
+	ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	ctx, opts, err := forwardRequestInfo(ctx, opts)
 	if err != nil {
 		return nil, err
@@ -266,7 +272,10 @@ func (w *Gateway) ServeKeyspace(rw http.ResponseWriter, r *http.Request, target 
 	reservation := w.responseBudget.NewReservationForConn(r.Context(), r.RemoteAddr)
 	reservation.SetKeyspaceID(target.KeyspaceID)
 	defer reservation.Release()
-	p := gatewayRequestInfo{keyspaceHost: target.Host, arrivedOverTLS: r.TLS != nil, responseReservation: &reservation, maxReservationBytes: w.responseBudget.MaxReservationBytes()}
+	p := gatewayRequestInfo{
+		keyspaceHost: target.Host, arrivedOverTLS: r.TLS != nil, responseReservation: &reservation,
+		maxReservationBytes: w.responseBudget.MaxReservationBytes(),
+	}
 	p.host, p.remoteAddr = r.Host, r.RemoteAddr
 	if client := r.TLS; target.CheckClientCert != nil {
 		p.checkClientCert = func() error { return target.CheckClientCert(client) }
@@ -276,7 +285,8 @@ func (w *Gateway) ServeKeyspace(rw http.ResponseWriter, r *http.Request, target 
 		r.URL.Path = "/v3/" + rest
 	}
 	if target.HasCommonNameIdentity(r.TLS) {
-		http.Error(rw, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
+		http.Error(rw, "CommonName of client sending a request against gateway will be ignored and not used as expected",
+			http.StatusBadRequest)
 		return
 	}
 	w.httpHandler.ServeHTTP(rw, r)

@@ -128,7 +128,9 @@ func (e *Endpoints) registerHealthChecks(mux *http.ServeMux, kind string, checks
 		e.serveHealthChecks(w, r, kind, wanted)
 	}))
 	for _, c := range checks {
-		mux.Handle(path+"/"+c.name, allowOnlyGET(func(w http.ResponseWriter, r *http.Request) { e.serveHealthChecks(w, r, kind, []healthCheck{c}) }))
+		mux.Handle(path+"/"+c.name, allowOnlyGET(func(w http.ResponseWriter, r *http.Request) {
+			e.serveHealthChecks(w, r, kind, []healthCheck{c})
+		}))
 	}
 }
 
@@ -148,7 +150,8 @@ func (e *Endpoints) serveHealthChecks(w http.ResponseWriter, r *http.Request, ki
 		}
 	}
 	if failed {
-		e.opts.Logger.Warn("health check failed", "path", r.URL.Path, "reason", report.String(), "status-code", http.StatusServiceUnavailable)
+		e.opts.Logger.Warn("health check failed", "path", r.URL.Path, "reason", report.String(), "status-code",
+			http.StatusServiceUnavailable)
 		http.Error(w, report.String(), http.StatusServiceUnavailable)
 		return
 	}

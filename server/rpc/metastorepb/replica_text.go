@@ -17,7 +17,8 @@ func (p ReplicaPhase) Name() string {
 // It is false while the default keyspace is failing, so that callers report that error instead of waiting.
 func (s *ReplicaStatusResponse) IsStandbyLoading() bool {
 	isLoading := func(r *Replica) bool { return r.Source != nil && r.SyncedAtMillis == 0 && r.Error == "" }
-	return s.GetReplica().GetAllKeyspaces() && s.Replica.Error == "" && (isLoading(s.Replica) || slices.ContainsFunc(s.Keyspaces, isLoading))
+	return s.GetReplica().GetAllKeyspaces() && s.Replica.Error == "" &&
+		(isLoading(s.Replica) || slices.ContainsFunc(s.Keyspaces, isLoading))
 }
 
 // Details describes the state of a replica, or its problem, in one line.
@@ -42,7 +43,8 @@ func (r *Replica) Details() string {
 	}
 	lost, fence := "it never caught up with the source", "the source is NOT fenced, so keep clients away from it"
 	if r.SyncedAtMillis != 0 {
-		lost = "writes that the source acknowledged after " + time.UnixMilli(r.SyncedAtMillis).UTC().Format(time.RFC3339) + " may be missing"
+		lost = "writes that the source acknowledged after " + time.UnixMilli(r.SyncedAtMillis).
+			UTC().Format(time.RFC3339) + " may be missing"
 	}
 	if r.SourceFenced {
 		fence = "the source is fenced"

@@ -102,7 +102,9 @@ func (s *source) watch(ctx context.Context, r *pb.WatchCreateRequest) (pb.Watch_
 func eventRev(ev *mvccpb.Event) int64 { return ev.Kv.GetModRevision() }
 
 func errDiverged(rev int64) error {
-	return refuse("the source's history differs from the replica's at revision %d; start the replica again and discard its data, or force its promotion", rev)
+	return refuse(
+		"the source's history differs from the replica's at revision %d; start the replica again and discard its data, "+
+			"or force its promotion", rev)
 }
 
 // applyEvents proposes the events of whole revisions, in commands of limited size.
@@ -110,7 +112,8 @@ func (s *session) applyEvents(ctx context.Context, events []*mvccpb.Event) error
 	for len(events) > 0 {
 		rev, first := s.k.rev(), eventRev(events[0])
 		n, sizeBytes := 1, proto.Size(events[0])
-		for ; n < len(events) && (eventRev(events[n]) == eventRev(events[n-1]) || first > rev && sizeBytes < commandBytes && eventRev(events[n]) == eventRev(events[n-1])+1); n++ {
+		for ; n < len(events) && (eventRev(events[n]) == eventRev(events[n-1]) ||
+			first > rev && sizeBytes < commandBytes && eventRev(events[n]) == eventRev(events[n-1])+1); n++ {
 			sizeBytes += proto.Size(events[n])
 		}
 		var err error
@@ -154,8 +157,11 @@ func (s *session) proposeEvents(ctx context.Context, events []*mvccpb.Event, siz
 			}
 		}
 	}
-	if quota := s.quotaBytes(); hasPut && (quota >= 0 && k.Size().QuotaUsageBytes()+int64(sizeBytes) >= quota || k.IsOutOfSpace() || k.KV().IsKeyLimitReached()) {
-		return fmt.Errorf("the source's next changes exceed the quota of %d bytes, or a NOSPACE alarm is active; raise the quota, or compact the source", quota)
+	if quota := s.quotaBytes(); hasPut &&
+		(quota >= 0 && k.Size().QuotaUsageBytes()+int64(sizeBytes) >= quota || k.IsOutOfSpace() || k.KV().IsKeyLimitReached()) {
+		return fmt.Errorf(
+			"the source's next changes exceed the quota of %d bytes, or a NOSPACE alarm is active; raise the quota, "+
+				"or compact the source", quota)
 	}
 	c := state.ReplicaChanges{Events: events}
 	if c.Leases, err = s.src.fetchLeases(ctx, slices.Collect(maps.Keys(unknown))); err != nil {

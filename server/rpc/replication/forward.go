@@ -127,7 +127,8 @@ func (m *Manager) withSource(ctx context.Context, k keyspace, isWrite bool, call
 			c.abandon()
 		case ctx.Err() == nil && slices.Contains(connectionErrorCodes, status.Code(err)):
 			if c.abandon(); isWrite {
-				return status.Errorf(codes.Unavailable, "the replica's source did not confirm the request, which may still take effect: %s", status.Convert(err).Message())
+				return status.Errorf(codes.Unavailable,
+					"the replica's source did not confirm the request, which may still take effect: %s", status.Convert(err).Message())
 			}
 		case err != nil:
 			return rpcerr.ToGRPC(err)
@@ -194,7 +195,8 @@ func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *s
 	}
 	for {
 		f.mu.Lock()
-		if c := f.current; c != nil && !c.isAbandoned.Load() && c.conn.GetState() == connectivity.Ready && c.clusterID == config.ClusterID && slices.Equal(c.endpoints, config.Endpoints) {
+		if c := f.current; c != nil && !c.isAbandoned.Load() && c.conn.GetState() == connectivity.Ready &&
+			c.clusterID == config.ClusterID && slices.Equal(c.endpoints, config.Endpoints) {
 			f.mu.Unlock()
 			return c, nil
 		}

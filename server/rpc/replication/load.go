@@ -81,7 +81,8 @@ func (s *session) load(ctx context.Context) error {
 		} else if err != nil {
 			return fmt.Errorf("load the source's snapshot: %w", err)
 		}
-		s.log.Info("loaded a snapshot of the source", "revision", metadata.Revision, "bytes", need.TotalRowBytes, "took", time.Since(began).String())
+		s.log.Info("loaded a snapshot of the source", "revision", metadata.Revision, "bytes", need.TotalRowBytes,
+			"took", time.Since(began).String())
 		return nil
 	})
 }
@@ -89,7 +90,8 @@ func (s *session) load(ctx context.Context) error {
 func (s *session) checkSnapshotFits(need etcdsnap.ResourceRequirements) error {
 	switch quota := s.quotaBytes(); {
 	case quota >= 0 && need.TotalRowBytes >= quota:
-		return rejectSnapshot("its %d bytes of keys and history exceed the quota of %d bytes; raise the quota, or compact the source", need.TotalRowBytes, quota)
+		return rejectSnapshot("its %d bytes of keys and history exceed the quota of %d bytes; raise the quota, or compact the source",
+			need.TotalRowBytes, quota)
 	case need.RowCount > mvcc.MaxKeys:
 		return rejectSnapshot("it has more than %d revisions", mvcc.MaxKeys)
 	case s.k.tenant != nil && need.Revision > intake.MaxTenantRevision:
@@ -106,7 +108,9 @@ func (s *session) checkLeaseCount(n int) error {
 }
 
 // withSnapshot downloads and validates a snapshot of the source, and passes it to use.
-func (s *session) withSnapshot(ctx context.Context, use func(*intake.Snapshot, etcdsnap.ResourceRequirements, etcdsnap.KeyspaceData) error) error {
+func (s *session) withSnapshot(
+	ctx context.Context, use func(*intake.Snapshot, etcdsnap.ResourceRequirements, etcdsnap.KeyspaceData) error,
+) error {
 	select {
 	case s.snapshotSemaphore <- struct{}{}:
 		defer func() { <-s.snapshotSemaphore }()

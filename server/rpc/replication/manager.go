@@ -161,7 +161,9 @@ func (m *Manager) sourceConfig(r *state.Replication) (*state.ReplicaSource, erro
 	}
 	parent := m.defaultKeyspace().replication()
 	if parent.ID != r.ParentID || !parent.IsReplica() {
-		return nil, errors.New("the default keyspace no longer follows the source of this keyspace; start this replica again, or force its promotion")
+		return nil,
+			errors.New(
+				"the default keyspace no longer follows the source of this keyspace; start this replica again, or force its promotion")
 	}
 	c := *parent.Source
 	c.Keyspace, c.ClusterID, c.AllKeyspaces = r.Source.Keyspace, r.Source.ClusterID, false
@@ -188,7 +190,8 @@ func isOwnFence(r *state.Replication, token uint64) bool {
 
 func checkNoForeignFence(r *state.Replication, fences []uint64) error {
 	if i := slices.IndexFunc(fences, func(token uint64) bool { return !isOwnFence(r, token) }); i >= 0 {
-		return refuse("the source rejects writes, because the promotion of a replica has fenced it or it has a CORRUPT alarm (ID %x)", fences[i])
+		return refuse("the source rejects writes, because the promotion of a replica has fenced it or it has a CORRUPT alarm (ID %x)",
+			fences[i])
 	}
 	return nil
 }

@@ -151,7 +151,9 @@ func (s *session) syncLeases(ctx context.Context, checkTTLs bool) error {
 		return err
 	}
 	fetched = slices.DeleteFunc(fetched, func(l lease.Lease) bool { have, _ := leases.Lookup(l.ID); return have == l })
-	for ids := range slices.Chunk(slices.DeleteFunc(local, func(id lease.ID) bool { return listed[id] || leases.KeyCount(id) > 0 }), maxLeasesPerCommand) {
+	for ids := range slices.Chunk(slices.DeleteFunc(local, func(id lease.ID) bool {
+		return listed[id] || leases.KeyCount(id) > 0
+	}), maxLeasesPerCommand) {
 		if err := s.proposeChanges(ctx, state.ReplicaChanges{RevokedLeases: ids}); err != nil {
 			return err
 		}

@@ -99,7 +99,8 @@ func (s *session) compareHashes(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("hash the replica: %w", err)
 	case max(compactRev, 0) != max(theirs.CompactRev, 0) || cmp.Or(at, currentRev) != rev:
-		return fmt.Errorf("the hashes are not comparable: the source has compacted to revision %d, and the replica to %d", theirs.CompactRev, compactRev)
+		return fmt.Errorf("the hashes are not comparable: the source has compacted to revision %d, and the replica to %d",
+			theirs.CompactRev, compactRev)
 	case hash != theirs.CRC32:
 		return refuse("the hashes differ at revision %d: the source has %08x, and the replica %08x; check that the source's members agree "+
 			"with each other, then start the replica again and discard its data at revision %d", rev, theirs.CRC32, hash, rev)

@@ -87,7 +87,8 @@ func (s *Service) Start(ctx context.Context, r *metastorepb.ReplicaStartRequest)
 
 func checkFeatureLevel(k keyspace, cluster string) error {
 	if k.Keyspace().FeatureLevel() < state.FeatureLevelReplicas {
-		return fmt.Errorf("replicas require feature level %d; upgrade all members of %s, then run: metastore upgrade finish", state.FeatureLevelReplicas, cluster)
+		return fmt.Errorf("replicas require feature level %d; upgrade all members of %s, then run: metastore upgrade finish",
+			state.FeatureLevelReplicas, cluster)
 	}
 	return nil
 }
@@ -184,7 +185,9 @@ func UpdateFences(ctx context.Context, b admin.Backend, request *metastorepb.Fen
 	}
 	if err == nil && request.Add|request.Remove != 0 {
 		err = k.update(ctx, func(r *state.Replication) error {
-			r.Fences = slices.DeleteFunc(slices.Clone(r.Fences), func(token uint64) bool { return token == request.Add || token == request.Remove })
+			r.Fences = slices.DeleteFunc(slices.Clone(r.Fences), func(token uint64) bool {
+				return token == request.Add || token == request.Remove
+			})
 			switch {
 			case request.Add == 0:
 			case r.IsReplica():
@@ -224,15 +227,17 @@ func (m *Manager) Replicas() (all []*metastorepb.Replica) {
 func describe(k keyspace) *metastorepb.Replica {
 	r := k.replication()
 	d := &metastorepb.Replica{
-		Keyspace: k.name(), Phase: phases[r.Phase], Revision: k.rev(), SourceRevision: r.SourceRevision, SyncedAtMillis: r.SyncedAtUnixMillis,
-		Error: r.Error, PromotionRequested: r.PromotionRequested, PromotionError: r.PromotionError, Fenced: r.IsFenced(),
+		Keyspace: k.name(), Phase: phases[r.Phase], Revision: k.rev(), SourceRevision: r.SourceRevision,
+		SyncedAtMillis: r.SyncedAtUnixMillis,
+		Error:          r.Error, PromotionRequested: r.PromotionRequested, PromotionError: r.PromotionError, Fenced: r.IsFenced(),
 	}
 	if c := r.Source; c != nil {
 		d.Source = &metastorepb.ReplicaSource{Endpoints: c.Endpoints, Keyspace: c.Keyspace, Username: c.Username, Tag: c.Tag}
 		d.AllKeyspaces = c.AllKeyspaces
 		d.LagMillis = max(time.Now().UnixMilli()-max(r.SyncedAtUnixMillis, r.StartedAtUnixMillis), 0)
 	} else if p := r.Promotion; p != nil {
-		d.Phase, d.PromotedRevision, d.Forced, d.SourceFenced = metastorepb.ReplicaPhase_REPLICA_PROMOTED, p.Revision, p.Forced, p.SourceFenced
+		d.Phase, d.PromotedRevision, d.Forced, d.SourceFenced =
+			metastorepb.ReplicaPhase_REPLICA_PROMOTED, p.Revision, p.Forced, p.SourceFenced
 	}
 	return d
 }

@@ -50,7 +50,10 @@ type session struct {
 func (m *Manager) runSessions(ctx context.Context, k keyspace) {
 	delay, needsResync := minRetryDelay, false
 	for ctx.Err() == nil && isLeadingReplica(k) {
-		s := &session{Manager: m, k: k, log: m.opts.Logger.With("keyspace", k.name()), needsResync: needsResync, sourceKeyspaceIDs: map[string]uint32{}}
+		s := &session{
+			Manager: m, k: k, log: m.opts.Logger.With("keyspace", k.name()), needsResync: needsResync,
+			sourceKeyspaceIDs: map[string]uint32{},
+		}
 		began, quota := time.Now(), s.quotaBytes()
 		err := s.run(ctx)
 		if time.Since(began) > requestTimeout {

@@ -155,7 +155,8 @@ func (s *source) handshake(ctx context.Context, c *state.ReplicaSource, minRev i
 	case errors.Is(err, rpcerr.ToGRPC(mvcc.ErrRetired)):
 		return errSourceIsReplica
 	case err == nil && rev < minRev:
-		return fmt.Errorf("the source is at revision %d, behind the replica's revision %d, so it was recreated or has lost data", rev, minRev)
+		return fmt.Errorf("the source is at revision %d, behind the replica's revision %d, so it was recreated or has lost data",
+			rev, minRev)
 	default:
 		return err
 	}
@@ -224,7 +225,8 @@ func (s *source) updateFences(ctx context.Context, r *metastorepb.FenceUpdateReq
 	}
 	resp = &metastorepb.FenceUpdateResponse{}
 	for _, alarm := range []*pb.AlarmRequest{
-		{Action: pb.AlarmRequest_ACTIVATE, MemberID: r.Add}, {Action: pb.AlarmRequest_DEACTIVATE, MemberID: r.Remove}, {Action: pb.AlarmRequest_GET},
+		{Action: pb.AlarmRequest_ACTIVATE, MemberID: r.Add}, {Action: pb.AlarmRequest_DEACTIVATE, MemberID: r.Remove},
+		{Action: pb.AlarmRequest_GET},
 	} {
 		if alarm.Alarm = pb.AlarmType_CORRUPT; alarm.MemberID == 0 && alarm.Action != pb.AlarmRequest_GET {
 			continue
@@ -249,5 +251,6 @@ func isFencedError(err error) bool {
 
 // isAuthError reports whether a request was rejected because the connection needs a new token.
 func isAuthError(err error) bool {
-	return errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) || errors.Is(err, rpctypes.ErrGRPCUserEmpty)
+	return errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) ||
+		errors.Is(err, rpctypes.ErrGRPCUserEmpty)
 }

@@ -50,13 +50,15 @@ func (s *session) followKeyspaces(ctx context.Context) error {
 
 func (s *session) followKeyspace(ctx context.Context, theirs *metastorepb.Keyspace) error {
 	settings := state.KeyspaceSettings{
-		QuotaBytes: theirs.Settings.GetQuotaBytes(), RequestsPerSecond: theirs.Settings.GetRequestsPerSecond(), MaxWatchers: theirs.Settings.GetWatchers(),
+		QuotaBytes: theirs.Settings.GetQuotaBytes(), RequestsPerSecond: theirs.Settings.GetRequestsPerSecond(),
+		MaxWatchers:             theirs.Settings.GetWatchers(),
 		HistoryRetentionSeconds: theirs.Settings.GetHistorySeconds(), ClientCA: append([]byte{}, theirs.Settings.GetClientCa()...),
 	}
 	local := s.opts.Catalog.FindKeyspace(theirs.Name)
 	if local == nil {
 		var err error
-		if local, err = s.opts.Catalog.CreateKeyspace(ctx, rootIdentity, state.KeyspaceInfo{Name: theirs.Name, Settings: settings}); err != nil {
+		if local, err = s.opts.Catalog.CreateKeyspace(ctx, rootIdentity,
+			state.KeyspaceInfo{Name: theirs.Name, Settings: settings}); err != nil {
 			return err
 		}
 	}
@@ -84,7 +86,9 @@ func (s *session) followKeyspace(ctx context.Context, theirs *metastorepb.Keyspa
 			return s.followKeyspace(ctx, theirs)
 		}
 		if errors.Is(err, errHasData) {
-			return fmt.Errorf("%w; delete it here, or replace all such keyspaces: start the standby again and discard its data at revision %d", errHasData, s.k.rev())
+			return fmt.Errorf(
+				"%w; delete it here, or replace all such keyspaces: start the standby again and discard its data at revision %d",
+				errHasData, s.k.rev())
 		} else if err != nil {
 			return err
 		}
@@ -94,7 +98,9 @@ func (s *session) followKeyspace(ctx context.Context, theirs *metastorepb.Keyspa
 }
 
 // copySettings applies the source's settings only when they change there, so that the standby can override them.
-func (s *session) copySettings(ctx context.Context, k keyspace, theirs *metastorepb.KeyspaceSettings, settings state.KeyspaceSettings) error {
+func (s *session) copySettings(
+	ctx context.Context, k keyspace, theirs *metastorepb.KeyspaceSettings, settings state.KeyspaceSettings,
+) error {
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(theirs)
 	h := fnv.New64a()
 	_, _ = h.Write(encoded) // writing to a hash never fails

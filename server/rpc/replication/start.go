@@ -46,7 +46,9 @@ func parseSource(s *metastorepb.ReplicaSource) (*state.ReplicaSource, error) {
 			return nil, fmt.Errorf("source keyspace: %w", err)
 		}
 	}
-	c := &state.ReplicaSource{Keyspace: s.Keyspace, CA: s.Ca, Cert: s.Cert, Key: s.Key, Username: s.Username, Password: s.Password, Tag: s.Tag}
+	c := &state.ReplicaSource{
+		Keyspace: s.Keyspace, CA: s.Ca, Cert: s.Cert, Key: s.Key, Username: s.Username, Password: s.Password, Tag: s.Tag,
+	}
 	for _, endpoint := range s.Endpoints {
 		endpoint = strings.TrimSpace(endpoint)
 		if _, _, err := parseEndpoint(c, endpoint); err != nil {
@@ -81,7 +83,9 @@ func (s *source) inspect(ctx context.Context) (*metastorepb.FenceUpdateResponse,
 		return nil, fmt.Errorf("the source runs MetaStore %s, which cannot be fenced; upgrade it first", header.Get("metastore-version")[0])
 	case s.keyspace != "":
 		return nil, fmt.Errorf("the source keyspace is %q, but the source is etcd, which has no keyspaces", s.keyspace)
-	case slices.ContainsFunc([]string{"3.0.", "3.1.", "3.2.", "3.3.", "3.4."}, func(v string) bool { return strings.HasPrefix(r.Version, v) }):
+	case slices.ContainsFunc([]string{"3.0.", "3.1.", "3.2.", "3.3.", "3.4."}, func(v string) bool {
+		return strings.HasPrefix(r.Version, v)
+	}):
 		return nil, fmt.Errorf("the source runs etcd %s; a replica requires v3.5 or later", r.Version)
 	}
 	return info, nil
@@ -99,15 +103,18 @@ func (m *Manager) start(ctx context.Context, k keyspace, src *source, o startOpt
 		rev = k.rev()
 		discard := o.discardDataAtRevision == rev
 		// The revision of a healthy replica keeps changing, but its source has all of its data.
-		if r.Phase == state.PhaseFollowing && r.Error == "" && c.ClusterID == r.Source.ClusterID && 0 < o.discardDataAtRevision && o.discardDataAtRevision <= rev {
+		if r.Phase == state.PhaseFollowing && r.Error == "" && c.ClusterID == r.Source.ClusterID &&
+			0 < o.discardDataAtRevision && o.discardDataAtRevision <= rev {
 			discard, rev = true, 0
 		}
 		if r.IsReplica() && !discard {
 			if c.ClusterID != r.Source.ClusterID {
-				return 0, fmt.Errorf("%w; to follow it anyway, discard the replica's data at revision %d", errDifferentCluster(c.ClusterID, r.Source.ClusterID), rev)
+				return 0, fmt.Errorf("%w; to follow it anyway, discard the replica's data at revision %d",
+					errDifferentCluster(c.ClusterID, r.Source.ClusterID), rev)
 			}
 			if o.discardDataAtRevision != 0 {
-				return 0, fmt.Errorf("the replica is not at revision %d; to load a new snapshot, discard its data at revision %d", o.discardDataAtRevision, rev)
+				return 0, fmt.Errorf("the replica is not at revision %d; to load a new snapshot, discard its data at revision %d",
+					o.discardDataAtRevision, rev)
 			}
 			endSession(r)
 			r.Source, r.ParentID, r.Error = c, o.parentID, ""

@@ -86,7 +86,8 @@ func ToGRPC(err error) error {
 		return status.FromContextError(err).Err()
 	case errors.Is(err, raftgroup.ErrTimeout) && errors.Is(err, raftgroup.ErrNoLeader):
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
-	case errors.Is(err, state.ErrNoDefragmentSpace), errors.Is(err, state.ErrResponseUnavailable), errors.Is(err, state.ErrNoSpaceForKeyspaceCopy):
+	case errors.Is(err, state.ErrNoDefragmentSpace), errors.Is(err, state.ErrResponseUnavailable),
+		errors.Is(err, state.ErrNoSpaceForKeyspaceCopy):
 		return status.Error(codes.ResourceExhausted, err.Error())
 	case errors.Is(err, state.ErrKeyspaceNotFound):
 		return status.Error(codes.NotFound, state.ErrKeyspaceNotFound.Error())

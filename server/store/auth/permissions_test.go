@@ -128,7 +128,9 @@ func TestUsersShareTheKeysOfTheirRoles(t *testing.T) {
 	}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	e.putRole(&authpb.Role{Name: []byte("r"), KeyPermission: []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: make([]byte, keyBytes)}}})
+	e.putRole(&authpb.Role{
+		Name: []byte("r"), KeyPermission: []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: make([]byte, keyBytes)}},
+	})
 	runtime.ReadMemStats(&after)
 	if got := after.TotalAlloc - before.TotalAlloc; got > 20*keyBytes {
 		t.Errorf("a permission with a key of %d bytes took %d bytes for %d users", keyBytes, got, users)

@@ -54,7 +54,9 @@ func (s *State) ReplacePermission(b *engine.Batch, r *pb.AuthRoleGrantPermission
 
 // grantPermission adds the requested permission to a role. The keep function selects which of the role's
 // existing permissions are retained.
-func (s *State) grantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission) (*State, error) {
+func (s *State) grantPermission(
+	b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission,
+) (*State, error) {
 	if r.Perm == nil {
 		return nil, ErrPermissionNotGiven
 	}

@@ -72,7 +72,9 @@ func putRole(b *engine.Batch, prefix engine.KeyPrefix, r *authpb.Role) {
 
 // ImportUsersAndRoles adds users and roles from another store, such as an etcd snapshot, to batch b. The
 // target keyspace must not have any users or roles yet.
-func ImportUsersAndRoles(b *engine.Batch, prefix engine.KeyPrefix, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) {
+func ImportUsersAndRoles(
+	b *engine.Batch, prefix engine.KeyPrefix, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role,
+) {
 	putAuthStatus(b, prefix, enabled, max(revision, initialAuthRevision))
 	for _, u := range users {
 		putUser(b, prefix, u)

@@ -38,7 +38,8 @@ type State struct {
 func newState(prefix engine.KeyPrefix) *State {
 	return &State{
 		prefix: prefix, revision: initialAuthRevision,
-		usersByName: map[string]*authpb.User{}, rolesByName: map[string]*authpb.Role{}, keyRangesByRole: map[string]*roleKeyRanges{}, keyRangesByUser: map[string]*userKeyRanges{},
+		usersByName: map[string]*authpb.User{}, rolesByName: map[string]*authpb.Role{},
+		keyRangesByRole: map[string]*roleKeyRanges{}, keyRangesByUser: map[string]*userKeyRanges{},
 	}
 }
 

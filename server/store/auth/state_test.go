@@ -321,7 +321,8 @@ func TestPasswords(t *testing.T) {
 		user, password string
 		want           error
 	}{
-		{"u", "pw-u", nil}, {"u", "pw", ErrAuthFailed}, {"u", "", ErrAuthFailed}, {"x", "pw-u", ErrAuthFailed}, {"cert", "", ErrNoPasswordUser},
+		{"u", "pw-u", nil}, {"u", "pw", ErrAuthFailed}, {"u", "", ErrAuthFailed}, {"x", "pw-u", ErrAuthFailed},
+		{"cert", "", ErrNoPasswordUser},
 	} {
 		if err := k.CheckPassword(c.user, c.password); !errors.Is(err, c.want) {
 			t.Errorf("%s %q: got %v, want %v", c.user, c.password, err, c.want)
@@ -345,7 +346,10 @@ func TestPasswords(t *testing.T) {
 func TestRowFormats(t *testing.T) {
 	b := engine.NewBatch()
 	ImportUsersAndRoles(b, 1, true, 5,
-		[]*authpb.User{{Name: []byte("n"), Password: []byte("h"), Roles: []string{"r1", "r2"}}, {Name: []byte("c"), Options: &authpb.UserAddOptions{NoPassword: true}}},
+		[]*authpb.User{
+			{Name: []byte("n"), Password: []byte("h"), Roles: []string{"r1", "r2"}},
+			{Name: []byte("c"), Options: &authpb.UserAddOptions{NoPassword: true}},
+		},
 		[]*authpb.Role{{Name: []byte("r"), KeyPermission: []*authpb.Permission{perm(readWrite, "a", open)}}})
 	want := map[string]string{
 		"\x00\x00\x00\x01auth/status": "\x01\x01\x00\x00\x00\x00\x00\x00\x00\x05",

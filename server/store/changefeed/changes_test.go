@@ -75,7 +75,8 @@ func (m *member) compact() {
 // read reads the next response and adds it to c.
 func (m *member) read(c *Replayer, maxBytes int, now time.Time) *metastorepb.ChangesResponse {
 	m.t.Helper()
-	r, err := ReadChanges([]KeyspaceSource{{Name: DefaultKeyspaceName, Keyspace: m.Keyspace}}, c.NextRequest(1), ReadOptions{ClusterID: 7, MaxResponseBytes: maxBytes, Now: now})
+	r, err := ReadChanges([]KeyspaceSource{{Name: DefaultKeyspaceName, Keyspace: m.Keyspace}}, c.NextRequest(1),
+		ReadOptions{ClusterID: 7, MaxResponseBytes: maxBytes, Now: now})
 	m.must(err)
 	m.must(c.ApplyResponse(r))
 	return r
@@ -240,7 +241,9 @@ func TestTenantClientsDoNotStarveClusterClients(t *testing.T) {
 	for caller := range uint64(manyCallers) {
 		m.HoldCompactionForReader(state.ChangeFeedReader{ID: caller}, 1<<40, time.Now())
 	}
-	_, err := ReadChanges([]KeyspaceSource{{OriginalID: tenant, Keyspace: m.Keyspace}}, &metastorepb.ChangesRequest{ClusterId: 7, Caller: manyCallers}, ReadOptions{ClusterID: 7, MaxResponseBytes: 1 << 20, Now: time.Now()})
+	_, err := ReadChanges([]KeyspaceSource{{OriginalID: tenant, Keyspace: m.Keyspace}}, &metastorepb.ChangesRequest{
+		ClusterId: 7, Caller: manyCallers,
+	}, ReadOptions{ClusterID: 7, MaxResponseBytes: 1 << 20, Now: time.Now()})
 	m.must(err)
 	m.put("k", "1")
 	m.put("k", "2")

@@ -70,7 +70,10 @@ type rowGeneration struct {
 // NewReplayer returns an empty Replayer. The caller must close it.
 func NewReplayer(o ReplayerOptions) *Replayer {
 	empty := externalSorter{tempDir: o.TempDir, maxBufferBytes: sortBufferBytes}
-	return &Replayer{opts: o, generationByOriginalKeyspaceID: map[uint32]*rowGeneration{}, keySorter: empty, compactedRecords: &recordSpool{}, revisionSorter: empty}
+	return &Replayer{
+		opts: o, generationByOriginalKeyspaceID: map[uint32]*rowGeneration{}, keySorter: empty,
+		compactedRecords: &recordSpool{}, revisionSorter: empty,
+	}
 }
 
 // Close releases the buffers and temporary files.
@@ -178,7 +181,8 @@ func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) err
 		c.changedSinceCompaction = true
 		return c.keySorter.addRecord(key, value)
 	})
-	if err != nil || c.keySorter.totalRunBytes() <= 2*c.compactedRecords.sizeBytes+minSortBuffersBetweenCompactions*int64(c.keySorter.maxBufferBytes) {
+	if err != nil ||
+		c.keySorter.totalRunBytes() <= 2*c.compactedRecords.sizeBytes+minSortBuffersBetweenCompactions*int64(c.keySorter.maxBufferBytes) {
 		return err
 	}
 	return c.dropObsoleteRows()

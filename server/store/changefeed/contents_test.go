@@ -49,7 +49,9 @@ func (f *feed) open(o ReplayerOptions, bufferBytes int) *Replayer {
 
 func (f *feed) keyspace(originalID uint32) *metastorepb.KeyspaceChanges {
 	if f.pending[originalID] == nil {
-		f.pending[originalID] = &metastorepb.KeyspaceChanges{Position: &metastorepb.ChangesPosition{Origin: originalID}, Leases: map[int64]int64{}}
+		f.pending[originalID] = &metastorepb.KeyspaceChanges{
+			Position: &metastorepb.ChangesPosition{Origin: originalID}, Leases: map[int64]int64{},
+		}
 	}
 	return f.pending[originalID]
 }
@@ -72,7 +74,9 @@ func TestContentsMatchAMap(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r, f := rand.New(rand.NewPCG(seed, 1)), newFeed(t)
-	all := []*Replayer{f.open(ReplayerOptions{}, sortBufferBytes), f.open(ReplayerOptions{}, 1500), f.open(ReplayerOptions{TrackSizesOnly: true}, 1500)}
+	all := []*Replayer{
+		f.open(ReplayerOptions{}, sortBufferBytes), f.open(ReplayerOptions{}, 1500), f.open(ReplayerOptions{TrackSizesOnly: true}, 1500),
+	}
 	model := map[uint32]map[string]*mvccpb.KeyValue{}
 	for rev := range int64(300) {
 		originalID := uint32(r.IntN(4))

@@ -92,9 +92,11 @@ func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 		k := &KeyspaceProgress{Position: changed.Position, Description: changed.Description, HasReceivedAllKeys: changed.Copied}
 		if previous := c.progressByOriginalKeyspaceID[k.Position.Origin]; previous != nil && !RestartsChangeFeed(changed) {
 			if changed.AfterRevision != previous.Position.Revision {
-				return fmt.Errorf("%w: the response continues from revision %d, but the previous response ended at revision %d", ErrCorrupt, changed.AfterRevision, previous.Position.Revision)
+				return fmt.Errorf("%w: the response continues from revision %d, but the previous response ended at revision %d",
+					ErrCorrupt, changed.AfterRevision, previous.Position.Revision)
 			}
-			k.Description, k.HasReceivedAllKeys = cmp.Or(k.Description, previous.Description), k.HasReceivedAllKeys || previous.HasReceivedAllKeys
+			k.Description, k.HasReceivedAllKeys = cmp.Or(k.Description, previous.Description), k.HasReceivedAllKeys ||
+				previous.HasReceivedAllKeys
 		}
 		c.setKeyspaceProgress(k.Position.Origin, k)
 	}
@@ -112,7 +114,9 @@ func (c *Cursor) EncodePositionsAsResponse() *metastorepb.ChangesResponse {
 		}
 		p := k.Position
 		r.Keyspaces = append(r.Keyspaces, &metastorepb.KeyspaceChanges{
-			Position:    &metastorepb.ChangesPosition{Origin: p.Origin, Id: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying},
+			Position: &metastorepb.ChangesPosition{
+				Origin: p.Origin, Id: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying,
+			},
 			Description: &metastorepb.KeyspaceDescription{Name: k.Description.Name},
 			Copied:      k.HasReceivedAllKeys,
 		})

@@ -94,8 +94,11 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 		if err != nil {
 			return nil, fmt.Errorf("copy keyspace %q: %w", k.Name, err)
 		}
-		k.Keyspace.HoldCompactionForReader(state.ChangeFeedReader{ID: r.Caller, FollowsAllKeyspaces: k.OriginalID != state.DefaultKeyspace}, k.changesToSend.Position.Revision+1, o.Now)
-		if len(k.changesToSend.Rows) > 0 || !proto.Equal(k.changesToSend.Position, k.requestedPosition) || k.changesToSend.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
+		k.Keyspace.HoldCompactionForReader(state.ChangeFeedReader{
+			ID: r.Caller, FollowsAllKeyspaces: k.OriginalID != state.DefaultKeyspace,
+		}, k.changesToSend.Position.Revision+1, o.Now)
+		if len(k.changesToSend.Rows) > 0 || !proto.Equal(k.changesToSend.Position, k.requestedPosition) ||
+			k.changesToSend.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
 			resp.Keyspaces = append(resp.Keyspaces, k.changesToSend)
 		}
 	}
@@ -132,13 +135,16 @@ func (k *keyspaceReader) readChanges() error {
 	kv, beginning := k.Keyspace.KV(), metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
 	latest := kv.Rev()
 	if k.requestedPosition != nil {
-		k.changesToSend = &metastorepb.KeyspaceChanges{Position: proto.CloneOf(k.requestedPosition), AfterRevision: k.requestedPosition.Revision}
+		k.changesToSend = &metastorepb.KeyspaceChanges{
+			Position: proto.CloneOf(k.requestedPosition), AfterRevision: k.requestedPosition.Revision,
+		}
 		err := k.readFromPosition(latest)
 		if !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, errHistoryDiverged) {
 			return errors.Join(err, k.addKeyspaceDescription())
 		}
 		beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
-		if k.requestedPosition.Id != uint32(k.Keyspace.ID()) && kv.OldestRetainedRev()-k.requestedPosition.Revision >= state.RevisionSafetyMargin {
+		if k.requestedPosition.Id != uint32(k.Keyspace.ID()) &&
+			kv.OldestRetainedRev()-k.requestedPosition.Revision >= state.RevisionSafetyMargin {
 			beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
 		}
 	}
@@ -170,14 +176,15 @@ func (k *keyspaceReader) readFromPosition(latest int64) error {
 		return errHistoryDiverged
 	}
 	full, rows := false, mvcc.NewResponseBuffer(k.estimateRowBufferBytes(latest-p.Revision))
-	last, err := k.Keyspace.KV().ScanChanges(mvcc.Revision{Main: p.Revision + 1, Sub: p.Sub}, latest, func(at mvcc.Revision, row []byte) bool {
-		if full = len(rows) > 0 && len(rows)+maxRowHeaderBytes+len(row) > k.remainingBytes; full {
-			p.Revision, p.Sub = at.Main-1, at.Sub
-			return false
-		}
-		rows = appendRow(rows, at.Main, at.Tombstone, row)
-		return true
-	})
+	last, err := k.Keyspace.KV().ScanChanges(mvcc.Revision{Main: p.Revision + 1, Sub: p.Sub}, latest,
+		func(at mvcc.Revision, row []byte) bool {
+			if full = len(rows) > 0 && len(rows)+maxRowHeaderBytes+len(row) > k.remainingBytes; full {
+				p.Revision, p.Sub = at.Main-1, at.Sub
+				return false
+			}
+			rows = appendRow(rows, at.Main, at.Tombstone, row)
+			return true
+		})
 	if err != nil {
 		return err
 	}
@@ -249,7 +256,9 @@ func (k *keyspaceReader) addKeyspaceDescription() error {
 	p, users, s := k.changesToSend.Position, k.Keyspace.Auth(), k.Settings
 	p.Id = uint32(k.Keyspace.ID())
 	h := fnv.New64a()
-	_, _ = fmt.Fprintln(h, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers, s.HistoryRetentionSeconds, users.Enabled(), users.Revision()) // writing to a hash never fails
+	// Writing to a hash never fails.
+	_, _ = fmt.Fprintln(h, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers, s.HistoryRetentionSeconds,
+		users.Enabled(), users.Revision())
 	_, _ = h.Write(s.ClientCA)
 	if p.Description == h.Sum64()|1 {
 		return nil

@@ -164,7 +164,9 @@ func mergeRuns(runs []sortedRun, fn func(key, value []byte) error) error {
 	// key, the one from the older run skips its superseded record.
 	advance := func(h mergeCursor) error {
 		for h.next() {
-			i, tie := slices.BinarySearchFunc(heads, h.key, func(other mergeCursor, key []byte) int { return bytes.Compare(other.key, key) })
+			i, tie := slices.BinarySearchFunc(heads, h.key, func(other mergeCursor, key []byte) int {
+				return bytes.Compare(other.key, key)
+			})
 			if !tie {
 				heads = slices.Insert(heads, i, h)
 				return nil

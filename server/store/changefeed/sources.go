@@ -22,7 +22,9 @@ type ReadBarrierFunc func(ctx context.Context, k *state.Keyspace) error
 // ListKeyspaceSources returns all keyspaces, after waiting until this member has applied their acknowledged
 // writes. It does not wait for the default keyspace, for which the caller must already have performed a
 // linearizable read. If catalog is nil, only the default keyspace is returned.
-func ListKeyspaceSources(ctx context.Context, defaultKeyspace *state.Keyspace, catalog KeyspaceCatalog, barrier ReadBarrierFunc) ([]KeyspaceSource, error) {
+func ListKeyspaceSources(
+	ctx context.Context, defaultKeyspace *state.Keyspace, catalog KeyspaceCatalog, barrier ReadBarrierFunc,
+) ([]KeyspaceSource, error) {
 	all := []KeyspaceSource{{Name: DefaultKeyspaceName, Keyspace: defaultKeyspace}}
 	if catalog == nil {
 		return all, nil

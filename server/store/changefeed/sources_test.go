@@ -94,7 +94,8 @@ func TestKeyspaceIsRemovedDuringACall(t *testing.T) {
 		more, err = m.BackgroundStep(1000, nil)
 		m.must(err)
 	}
-	r, err := ReadChanges([]KeyspaceSource{{OriginalID: k.ID(), Name: "one", Keyspace: k}}, &metastorepb.ChangesRequest{ClusterId: 7}, ReadOptions{ClusterID: 7, MaxResponseBytes: 1000})
+	r, err := ReadChanges([]KeyspaceSource{{OriginalID: k.ID(), Name: "one", Keyspace: k}},
+		&metastorepb.ChangesRequest{ClusterId: 7}, ReadOptions{ClusterID: 7, MaxResponseBytes: 1000})
 	if err != nil || !r.More || len(r.Keyspaces) > 0 {
 		t.Errorf("got %v, %v; want an answer without keyspaces that promises more", r, err)
 	}

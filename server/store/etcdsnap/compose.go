@@ -45,7 +45,8 @@ func WriteKeyspaceSnapshot(ctx context.Context, path string, p KeyspaceData) err
 	}
 	metadata = append(metadata, bucketRow{metaBucketName, storageVersionKey, []byte(StorageVersion)})
 	if rev := p.CompactRevision(); rev > 0 {
-		metadata = append(metadata, bucketRow{metaBucketName, scheduledCompactRevKey, appendRevision(nil, rev)}, bucketRow{metaBucketName, finishedCompactRevKey, appendRevision(nil, rev)})
+		metadata = append(metadata, bucketRow{metaBucketName, scheduledCompactRevKey, appendRevision(nil, rev)},
+			bucketRow{metaBucketName, finishedCompactRevKey, appendRevision(nil, rev)})
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
@@ -100,7 +101,9 @@ func (p *KeyspaceData) writeSnapshotFile(ctx context.Context, f *os.File, metada
 }
 
 func (p *KeyspaceData) forEachLease(fn func(lease.Lease) error) error {
-	for _, l := range slices.SortedFunc(slices.Values(p.Leases), func(a, b lease.Lease) int { return cmp.Compare(uint64(a.ID), uint64(b.ID)) }) {
+	for _, l := range slices.SortedFunc(slices.Values(p.Leases), func(a, b lease.Lease) int {
+		return cmp.Compare(uint64(a.ID), uint64(b.ID))
+	}) {
 		if err := fn(l); err != nil {
 			return err
 		}

@@ -26,7 +26,8 @@ const (
 	// include the magic number of every known format.
 	formatDetectionBytes = 512
 
-	encryptedFileErrorMessage = "the file is encrypted with age; decrypt it first (age --decrypt --identity KEY), or restore the backup by " +
+	encryptedFileErrorMessage = "the file is encrypted with age; decrypt it first (age --decrypt --identity KEY), " +
+		"or restore the backup by " +
 		"name with metastore backup restore"
 )
 
@@ -47,8 +48,9 @@ var (
 		{name: "tar", magicOffset: 257, magic: "ustar", unsupportedMessage: "the file is a tar archive; extract the snapshot first"},
 		{name: "age", magic: "age-encryption.org/", unsupportedMessage: encryptedFileErrorMessage},
 		{name: "age", magic: "-----BEGIN AGE ENCRYPTED FILE-----", unsupportedMessage: encryptedFileErrorMessage},
-		{name: "placeholder", magic: "This data dir is MetaStore's", unsupportedMessage: "the file is the placeholder from a MetaStore data " +
-			"directory and has no data; take snapshots with metastore ctl snapshot save"},
+		{name: "placeholder", magic: "This data dir is MetaStore's",
+			unsupportedMessage: "the file is the placeholder from a MetaStore data " +
+				"directory and has no data; take snapshots with metastore ctl snapshot save"},
 	}
 )
 

@@ -87,7 +87,9 @@ func (s *store) put(key, value string, lease int64) {
 // removed yet.
 func newFullStore(t testing.TB) *store {
 	s := newStore(t)
-	if err := s.Bootstrap(77, []state.Member{{ID: 0xa, PeerURLs: []string{"http://a:2380"}}, {ID: 0xb, PeerURLs: []string{"http://b:2380"}}}); err != nil {
+	if err := s.Bootstrap(77, []state.Member{
+		{ID: 0xa, PeerURLs: []string{"http://a:2380"}}, {ID: 0xb, PeerURLs: []string{"http://b:2380"}},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	s.apply(state.Entry{Commands: []state.Command{{Kind: state.KindClusterVersion, Body: []byte("3.7.0")}}})
@@ -109,9 +111,12 @@ func newFullStore(t testing.TB) *store {
 	s.do(state.KindCompact, &pb.CompactionRequest{Revision: 40})
 	s.do(state.KindRoleAdd, &pb.AuthRoleAddRequest{Name: "root"})
 	s.do(state.KindRoleAdd, &pb.AuthRoleAddRequest{Name: "reader"})
-	s.do(state.KindRoleGrantPermission, &pb.AuthRoleGrantPermissionRequest{Name: "reader", Perm: permission(authpb.Permission_READ, "a", "b")})
+	s.do(state.KindRoleGrantPermission,
+		&pb.AuthRoleGrantPermissionRequest{Name: "reader", Perm: permission(authpb.Permission_READ, "a", "b")})
 	for _, name := range []string{"root", "guest"} {
-		s.do(state.KindUserAdd, &pb.AuthUserAddRequest{Name: name, HashedPassword: "aGFzaA==", Options: &authpb.UserAddOptions{NoPassword: name == "guest"}})
+		s.do(state.KindUserAdd, &pb.AuthUserAddRequest{
+			Name: name, HashedPassword: "aGFzaA==", Options: &authpb.UserAddOptions{NoPassword: name == "guest"},
+		})
 	}
 	s.do(state.KindUserGrantRole, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"})
 	s.do(state.KindUserGrantRole, &pb.AuthUserGrantRoleRequest{User: "guest", Role: "reader"})

@@ -168,7 +168,10 @@ func (f *File) splitBucketRows(tx *bbolt.Tx, b *bbolt.Bucket, maxSources int) ([
 	n := min(maxSources, 1+len(ids)/leafPagesPerGoroutine)
 	all := make([]rowIterator, n)
 	for i := range all {
-		r := &leafPageReader{file: f.file, filePageCount: uint64(len(w.visitedByPageID)), pageSize: w.pageSize, remainingLeafIDs: ids[i*len(ids)/n : (i+1)*len(ids)/n]}
+		r := &leafPageReader{
+			file: f.file, filePageCount: uint64(len(w.visitedByPageID)), pageSize: w.pageSize,
+			remainingLeafIDs: ids[i*len(ids)/n : (i+1)*len(ids)/n],
+		}
 		all[i] = r.forEachRow
 	}
 	return all, nil

@@ -167,7 +167,8 @@ func parseLease(key, value []byte) (l lease.Lease, err error) {
 		rest = rest[n:]
 	}
 	if l.ID == 0 || string(leaseKey(l.ID)) != string(key) || l.TTLSeconds > lease.MaxTTLSeconds {
-		return l, fmt.Errorf("lease %x: invalid row with ID %x and a TTL of %d seconds: %w", key, int64(l.ID), l.TTLSeconds, engine.ErrCorrupt)
+		return l, fmt.Errorf("lease %x: invalid row with ID %x and a TTL of %d seconds: %w", key, int64(l.ID),
+			l.TTLSeconds, engine.ErrCorrupt)
 	}
 	l.TTLSeconds = max(l.TTLSeconds, 1)
 	return l.WithCheckpoint(l.RemainingTTLSeconds), nil

@@ -78,7 +78,8 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 			t.Fatal(err)
 		}
 		kv, old := got.KVs[0], before.KVs[0]
-		if string(kv.Value) != string(old.Value) || kv.ModRevision != old.ModRevision || kv.CreateRevision != old.CreateRevision || kv.Version != old.Version {
+		if string(kv.Value) != string(old.Value) || kv.ModRevision != old.ModRevision ||
+			kv.CreateRevision != old.CreateRevision || kv.Version != old.Version {
 			t.Errorf("%s was %v, is %v", key, old, kv)
 		}
 		if wantLease := map[string]int64{"also": -7}[key]; kv.Lease != wantLease {

@@ -275,7 +275,8 @@ func checkSchema(tx *bbolt.Tx) error {
 		return fmt.Errorf("invalid storage version %q", v)
 	}
 	if major > maxStorageMajor || major == maxStorageMajor && minor > maxStorageMinor {
-		return fmt.Errorf("the storage version is %s, but this version supports only up to %d.%d: %w", v, maxStorageMajor, maxStorageMinor, ErrNewerVersion)
+		return fmt.Errorf("the storage version is %s, but this version supports only up to %d.%d: %w", v,
+			maxStorageMajor, maxStorageMinor, ErrNewerVersion)
 	}
 	return nil
 }

@@ -81,7 +81,8 @@ func validateRevisionRow(revisionKey, row []byte) (lease.ID, error) {
 		return 0, nil
 	}
 	if kv.ModRevision != main || kv.CreateRevision < 0 || kv.CreateRevision > main || kv.Version < 0 || kv.Version > main {
-		return 0, fmt.Errorf("revision %x has an inconsistent mod revision %d or version %d: %w", revisionKey, kv.ModRevision, kv.Version, engine.ErrCorrupt)
+		return 0, fmt.Errorf("revision %x has an inconsistent mod revision %d or version %d: %w", revisionKey,
+			kv.ModRevision, kv.Version, engine.ErrCorrupt)
 	}
 	return lease.ID(kv.Lease), nil
 }

@@ -16,7 +16,9 @@ func TestRequirements(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
 	d, err := f.MeasureRequirements(1 << 20)
-	want := ResourceRequirements{Revision: s.KV().Rev(), RowCount: d.RowCount, TotalRowBytes: d.TotalRowBytes, LeaseCount: 2, AuthMemoryBytes: s.Auth().SizeBytes()}
+	want := ResourceRequirements{
+		Revision: s.KV().Rev(), RowCount: d.RowCount, TotalRowBytes: d.TotalRowBytes, LeaseCount: 2, AuthMemoryBytes: s.Auth().SizeBytes(),
+	}
 	if err != nil || d != want || d.RowCount < 12 || d.TotalRowBytes < 12*encodedRevisionBytes {
 		t.Errorf("got %+v, want %+v: %v", d, want, err)
 	}
@@ -35,7 +37,8 @@ func TestRequirementsOfManyUsersWithManyRanges(t *testing.T) {
 		}
 		role := &authpb.Role{Name: []byte("r")}
 		for i := range 1000 {
-			role.KeyPermission = append(role.KeyPermission, permission(authpb.Permission_READWRITE, "k"+string(encodeUint64(uint64(i))), ""))
+			role.KeyPermission = append(role.KeyPermission,
+				permission(authpb.Permission_READWRITE, "k"+string(encodeUint64(uint64(i))), ""))
 		}
 		v, err := proto.Marshal(role)
 		if err != nil {

@@ -57,9 +57,14 @@ type IndexCheckpointWriter func(write func(io.WriterAt) error) error
 // bump increases the revision by that amount and marks everything up to the new revision as compacted, as
 // etcdutl does. Watchers and informers that have seen revisions newer than the file's then resynchronize,
 // instead of seeing revisions go backwards.
-func (f *File) CopyToEngine(ctx context.Context, into engine.Engine, prefix engine.KeyPrefix, bump uint64, checkpoint IndexCheckpointWriter) (rev int64, err error) {
+func (f *File) CopyToEngine(
+	ctx context.Context, into engine.Engine, prefix engine.KeyPrefix, bump uint64, checkpoint IndexCheckpointWriter,
+) (rev int64, err error) {
 	err = f.withReadTx(func(tx *bbolt.Tx) error {
-		c := engineImporter{engine: into, applyBatch: into.Apply, keyPrefix: prefix, batch: engine.NewBatch(), mvccLoader: mvcc.NewBulkLoadIndexer(prefix), checkpointWriter: checkpoint}
+		c := engineImporter{
+			engine: into, applyBatch: into.Apply, keyPrefix: prefix, batch: engine.NewBatch(),
+			mvccLoader: mvcc.NewBulkLoadIndexer(prefix), checkpointWriter: checkpoint,
+		}
 		c.keepLeaseCheckpoints = f.keepLeaseCheckpoints
 		defer c.checkpointWG.Wait()
 		if c.metadata, err = readSnapshotMetadata(tx); err != nil {
@@ -244,7 +249,9 @@ func (c *engineImporter) copyKeys(ctx context.Context, sources []rowIterator, bu
 	return nil
 }
 
-func (c *engineImporter) copyPartition(ctx context.Context, rows rowIterator, sorted *mvcc.BulkLoadPart, put func(key, value []byte) error) error {
+func (c *engineImporter) copyPartition(
+	ctx context.Context, rows rowIterator, sorted *mvcc.BulkLoadPart, put func(key, value []byte) error,
+) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

@@ -52,10 +52,12 @@ func TestBump(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
 	rev := s.KV().Rev()
-	if c, err := f.ValidateForRestore(9); err != nil || c.Revision != rev || c.Compaction != (mvcc.CompactionState{ScheduledRev: 40, FinishedRev: 30}) {
+	if c, err := f.ValidateForRestore(9); err != nil || c.Revision != rev ||
+		c.Compaction != (mvcc.CompactionState{ScheduledRev: 40, FinishedRev: 30}) {
 		t.Errorf("the file has %+v: %v", c, err)
 	}
-	if _, err := f.ValidateForRestore(math.MaxInt64); err == nil || !strings.Contains(err.Error(), "--bump-revision=9223372036854775807 is not valid") {
+	if _, err := f.ValidateForRestore(math.MaxInt64); err == nil ||
+		!strings.Contains(err.Error(), "--bump-revision=9223372036854775807 is not valid") {
 		t.Errorf("a bump beyond all revisions: %v", err)
 	}
 	into := newEngine(t)
@@ -147,7 +149,8 @@ func TestBadFiles(t *testing.T) {
 		if err == nil {
 			_ = f.Close()
 		}
-		if err == nil || !strings.HasPrefix(err.Error(), c.path+": ") || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
+		if err == nil || !strings.HasPrefix(err.Error(), c.path+": ") || !strings.Contains(err.Error(), c.want) ||
+			strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 	}
@@ -162,7 +165,9 @@ func TestBadFiles(t *testing.T) {
 func TestSoakKeyTooLongForCheckpoint(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 		for i, key := range [][]byte{make([]byte, 65<<20), []byte("leased")} {
-			row, err := proto.Marshal(&mvccpb.KeyValue{Key: key, CreateRevision: int64(i + 2), ModRevision: int64(i + 2), Version: 1, Lease: 7})
+			row, err := proto.Marshal(&mvccpb.KeyValue{
+				Key: key, CreateRevision: int64(i + 2), ModRevision: int64(i + 2), Version: 1, Lease: 7,
+			})
 			if err != nil {
 				return err
 			}

@@ -158,7 +158,8 @@ func OpenMaybeCompressed(ctx context.Context, path string, check HashCheck, temp
 		}
 		errs = append(errs, err)
 	}
-	return nil, fmt.Errorf("%s: set TMPDIR to a writable directory with enough free space, or decompress the file first: %w", path, errors.Join(errs...))
+	return nil, fmt.Errorf("%s: set TMPDIR to a writable directory with enough free space, or decompress the file first: %w",
+		path, errors.Join(errs...))
 }
 
 var errTempDirNotWritable = errors.New("cannot write a temporary file")

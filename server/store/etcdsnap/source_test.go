@@ -54,7 +54,9 @@ func TestCompressedInput(t *testing.T) {
 	for name, content := range map[string][]byte{
 		"gzip": gzipped(t, plain),
 		"zstd": zstd.EncodeTo(nil, plain),
-		"zip":  zipped(t, map[string][]byte{"backup/": nil, "backup/2026-01-02T03:04:05Z_etcd": plain, "etc/kubernetes/x.rkestate": []byte("{}")}),
+		"zip": zipped(t, map[string][]byte{
+			"backup/": nil, "backup/2026-01-02T03:04:05Z_etcd": plain, "etc/kubernetes/x.rkestate": []byte("{}"),
+		}),
 	} {
 		path, temp := writeFile(t, content), t.TempDir()
 		f, err := OpenMaybeCompressed(t.Context(), path, HashRequired, filepath.Join(temp, "missing"), temp)
@@ -90,7 +92,8 @@ func TestUnusableInput(t *testing.T) {
 	} {
 		path := writeFile(t, content)
 		_, err := OpenMaybeCompressed(t.Context(), path, HashRequired, t.TempDir())
-		if err == nil || !strings.HasPrefix(err.Error(), path+": ") || !strings.Contains(err.Error(), want) || errors.Is(err, io.ErrUnexpectedEOF) {
+		if err == nil || !strings.HasPrefix(err.Error(), path+": ") || !strings.Contains(err.Error(), want) ||
+			errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

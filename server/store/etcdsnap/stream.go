@@ -109,7 +109,9 @@ func (s *Streamer) computeLayout(ctx context.Context) error {
 		return err
 	}
 	c.ScheduledRev = max(c.ScheduledRev, c.FinishedRev)
-	s.snapshotMetadata = SnapshotMetadata{Revision: max(c.ScheduledRev, 0), Compaction: c, RaftIndex: s.stateSnapshot.Index, RaftTerm: s.stateSnapshot.Term}
+	s.snapshotMetadata = SnapshotMetadata{
+		Revision: max(c.ScheduledRev, 0), Compaction: c, RaftIndex: s.stateSnapshot.Index, RaftTerm: s.stateSnapshot.Term,
+	}
 
 	var newest []byte
 	from := s.newDatabaseRows(func() error { return s.pacer.Pause(ctx) })

@@ -40,8 +40,10 @@ func checkDatabaseNotBehindWAL(path string) error {
 		err = checkNoWritesAfterIndex(segments, index)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w: %w; start etcd on this data directory, then run etcdctl snapshot save, or stop its clients and shut it down with SIGTERM; "+
-			"to accept the loss instead, copy the file out of the data directory and use the copy", path, ErrDatabaseBehindWAL, err)
+		return fmt.Errorf(
+			"%s: %w: %w; start etcd on this data directory, then run etcdctl snapshot save, "+
+				"or stop its clients and shut it down with SIGTERM; "+
+				"to accept the loss instead, copy the file out of the data directory and use the copy", path, ErrDatabaseBehindWAL, err)
 	}
 	return nil
 }
@@ -106,7 +108,8 @@ func checkNoWritesAfterIndex(segments []string, index uint64) error {
 	case err != nil:
 		return fmt.Errorf("read etcd's WAL: %w", err)
 	case snapshotIndex > index:
-		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, but the database has applied entries only up to index %d", snapshotIndex, index)
+		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, but the database has applied entries only up to index %d",
+			snapshotIndex, index)
 	case len(writes) > 0:
 		return fmt.Errorf("etcd's WAL has %d writes after index %d, the last index applied to the database", len(writes), index)
 	}
@@ -156,6 +159,7 @@ func entryChangesData(e *raftpb.Entry) bool {
 	}
 	return r.Put != nil || r.DeleteRange != nil || r.Txn != nil || r.LeaseGrant != nil || r.LeaseRevoke != nil ||
 		r.AuthEnable != nil || r.AuthDisable != nil ||
-		r.AuthUserAdd != nil || r.AuthUserDelete != nil || r.AuthUserChangePassword != nil || r.AuthUserGrantRole != nil || r.AuthUserRevokeRole != nil ||
+		r.AuthUserAdd != nil || r.AuthUserDelete != nil || r.AuthUserChangePassword != nil ||
+		r.AuthUserGrantRole != nil || r.AuthUserRevokeRole != nil ||
 		r.AuthRoleAdd != nil || r.AuthRoleDelete != nil || r.AuthRoleGrantPermission != nil || r.AuthRoleRevokePermission != nil
 }

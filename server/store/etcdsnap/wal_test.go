@@ -44,7 +44,8 @@ func TestDatabaseBehindWAL(t *testing.T) {
 		}
 		err = w.Save(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(applied))}, c.entries)
 		if c.snapshot > 0 {
-			err = errors.Join(err, w.SaveSnapshot(&walpb.Snapshot{Index: &c.snapshot, Term: new(uint64(1)), ConfState: &raftpb.ConfState{}}))
+			err = errors.Join(err,
+				w.SaveSnapshot(&walpb.Snapshot{Index: &c.snapshot, Term: new(uint64(1)), ConfState: &raftpb.ConfState{}}))
 		}
 		copied := bolt(t, func(tx *bbolt.Tx) error {
 			return tx.Bucket(metaBucketName).Put(consistentIndexKey, encodeUint64(applied))

@@ -53,7 +53,8 @@ func TestEtcdReadsWhatIsWritten(t *testing.T) {
 	}
 	members, removed := mb.MustReadMembersFromBackend()
 	one, learner := members[types.ID(0xa)], members[types.ID(0xc)]
-	if len(members) != 2 || one == nil || one.Name != "one" || one.IsLearner || one.PeerURLs[0] != "http://a:2380" || one.ClientURLs[0] != "http://a:2379" ||
+	if len(members) != 2 || one == nil || one.Name != "one" || one.IsLearner || one.PeerURLs[0] != "http://a:2380" ||
+		one.ClientURLs[0] != "http://a:2379" ||
 		learner == nil || !learner.IsLearner || len(removed) != 1 || !removed[types.ID(0xb)] {
 		t.Errorf("members %v, removed %v", members, removed)
 	}
@@ -69,7 +70,8 @@ func wantUsers(t *testing.T, be backend.Backend) {
 	t.Helper()
 	auth := schema.NewAuthBackend(zap.NewNop(), be)
 	root, guest := auth.GetUser("root"), auth.GetUser("guest")
-	if root == nil || string(root.Password) != "hash" && string(root.Password) != "aGFzaA==" || !slices.Equal(root.Roles, []string{"root"}) || guest == nil || !guest.Options.GetNoPassword() {
+	if root == nil || string(root.Password) != "hash" && string(root.Password) != "aGFzaA==" ||
+		!slices.Equal(root.Roles, []string{"root"}) || guest == nil || !guest.Options.GetNoPassword() {
 		t.Errorf("users %v and %v", root, guest)
 	}
 	want := &authpb.Role{Name: []byte("reader"), KeyPermission: []*authpb.Permission{permission(authpb.Permission_READ, "a", "b")}}
@@ -137,7 +139,8 @@ func TestStreamChunks(t *testing.T) {
 		t.Fatal(err)
 	}
 	db := all[:len(all)-sha256TrailerBytes]
-	if sum := sha256.Sum256(db); !bytes.Equal(sum[:], last) || int64(len(db)) != tmp.SizeBytes() || len(all)%dbSizeAlignmentBytes != sha256TrailerBytes {
+	if sum := sha256.Sum256(db); !bytes.Equal(sum[:], last) || int64(len(db)) != tmp.SizeBytes() ||
+		len(all)%dbSizeAlignmentBytes != sha256TrailerBytes {
 		t.Errorf("%d bytes end with the sha256 %x, want %x after %d", len(all), last, sum, tmp.SizeBytes())
 	}
 	stop := errors.New("the client left")

@@ -180,7 +180,9 @@ func (r *Registry) add(l Lease) *leaseEntry {
 
 // NewEmptyRegistry returns an empty registry without reading the engine.
 func NewEmptyRegistry(prefix engine.KeyPrefix) *Registry {
-	return &Registry{prefix: prefix, observer: noopObserver{}, leasesByID: make(map[ID]*leaseEntry), leasesAwaitingTimer: make(map[ID]*leaseEntry)}
+	return &Registry{
+		prefix: prefix, observer: noopObserver{}, leasesByID: make(map[ID]*leaseEntry), leasesAwaitingTimer: make(map[ID]*leaseEntry),
+	}
 }
 
 // SetObserver sets the observer. It must be called before anything else uses the registry.
@@ -219,7 +221,8 @@ func decodeRow(id, value []byte) (Lease, error) {
 	}
 	hasCheckpoint := len(value) == checkpointRowValueBytes && value[0] == checkpointRowFormatVersion
 	if !hasCheckpoint && (len(value) != rowValueBytes || value[0] != rowFormatVersion) {
-		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d or %d: %w", id, rowFormatVersion, checkpointRowFormatVersion, engine.ErrCorrupt)
+		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d or %d: %w", id, rowFormatVersion,
+			checkpointRowFormatVersion, engine.ErrCorrupt)
 	}
 	l := Lease{ID: ID(binary.BigEndian.Uint64(id)), TTLSeconds: int64(binary.BigEndian.Uint64(value[1:]))}
 	if hasCheckpoint {

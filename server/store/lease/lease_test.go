@@ -146,7 +146,8 @@ func TestRowFormat(t *testing.T) {
 	e := openEngine(t, t.TempDir())
 	defer e.Close()
 	b := engine.NewBatch()
-	b.Put(engine.MetaSpace, []byte("\x00\x00\x00\x09lease/\x00\x00\x00\x00\x00\x00\x01\x02"), []byte("\x01\x00\x00\x00\x00\x00\x00\x00\x3c"))
+	b.Put(engine.MetaSpace, []byte("\x00\x00\x00\x09lease/\x00\x00\x00\x00\x00\x00\x01\x02"),
+		[]byte("\x01\x00\x00\x00\x00\x00\x00\x00\x3c"))
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}

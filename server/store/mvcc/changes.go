@@ -24,10 +24,11 @@ func (s *Store) ScanChanges(from Revision, to int64, fn func(at Revision, row []
 	}
 	if from.Main <= to && from.Main >= s.OldestRetainedRev() {
 		from.Tombstone = false
-		err = s.engine.Scan(engine.RevisionsSpace, appendRowKey(nil, s.prefix, from), appendRevisionPrefix(nil, s.prefix, to+1), func(key, row []byte) (bool, error) {
-			at, err := parseRowKey(key)
-			return err == nil && fn(at, row), err
-		})
+		err = s.engine.Scan(engine.RevisionsSpace, appendRowKey(nil, s.prefix, from),
+			appendRevisionPrefix(nil, s.prefix, to+1), func(key, row []byte) (bool, error) {
+				at, err := parseRowKey(key)
+				return err == nil && fn(at, row), err
+			})
 	}
 	if s.IsRetired() {
 		return 0, ErrRetired

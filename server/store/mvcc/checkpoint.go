@@ -57,7 +57,8 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) er
 	if !s.BackgroundWorkDone() {
 		return errBackgroundWorkPending
 	}
-	m := keyindex.NewCheckpointWriter(w, keyindex.CheckpointHeader{KeyspacePrefix: uint32(s.prefix), Revision: s.Rev(), CompactRevision: compacted})
+	m := keyindex.NewCheckpointWriter(w,
+		keyindex.CheckpointHeader{KeyspacePrefix: uint32(s.prefix), Revision: s.Rev(), CompactRevision: compacted})
 	for more := true; more; {
 		s.mu.RLock()
 		// Give up if a compaction has started, because it could remove the key at which EncodeNextKeys
@@ -102,7 +103,9 @@ const (
 // the engine's last applied entry, and checkpointAt the entry at which the checkpoint was written. If the
 // error wraps ErrCheckpointMismatch or ErrCheckpointCorrupt, the checkpoint is unusable but Open may still
 // succeed.
-func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Reader, applied AppliedEntryID) (s *Store, checkpointAt AppliedEntryID, err error) {
+func OpenCheckpoint(
+	e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Reader, applied AppliedEntryID,
+) (s *Store, checkpointAt AppliedEntryID, err error) {
 	h, err := keyindex.ReadCheckpointHeader(checkpoint)
 	if err != nil {
 		return nil, checkpointAt, err
@@ -118,9 +121,11 @@ func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Read
 	checkpointAt = AppliedEntryID{h.AppliedIndex, h.AppliedTerm}
 	isLater := checkpointAt.Index > applied.Index || checkpointAt.Index == applied.Index && checkpointAt.Term != applied.Term
 	// A compaction beyond the checkpoint may have removed the tombstone of a key that is live in it.
-	if h.KeyspacePrefix != uint32(prefix) || isLater || int64(h.AppliedIndex) < loadedAt || c.FinishedRev < h.CompactRevision || c.ScheduledRev > h.Revision {
-		return nil, checkpointAt, fmt.Errorf("%w: the checkpoint was written for key prefix %d at Raft index %d, term %d, revision %d, compact revision %d",
-			ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.Revision, h.CompactRevision)
+	if h.KeyspacePrefix != uint32(prefix) || isLater || int64(h.AppliedIndex) < loadedAt ||
+		c.FinishedRev < h.CompactRevision || c.ScheduledRev > h.Revision {
+		return nil, checkpointAt,
+			fmt.Errorf("%w: the checkpoint was written for key prefix %d at Raft index %d, term %d, revision %d, compact revision %d",
+				ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.Revision, h.CompactRevision)
 	}
 	if err := CheckNoPendingLargeDeletes(e, prefix); errors.Is(err, ErrDeletePending) {
 		return nil, checkpointAt, fmt.Errorf("%w: %w", ErrCheckpointMismatch, err)
@@ -174,30 +179,35 @@ func (s *Store) countRowBytes() {
 
 // sortRowsAfterCheckpoint sorts the rows after the checkpoint revision rev, and returns the latest revision.
 // It fails if there are more than maxRows of them, or if the engine lacks the rows of rev itself.
-func sortRowsAfterCheckpoint(e engine.Engine, prefix engine.KeyPrefix, rev int64, c CompactionState, maxRows int) (newer *keyindex.RevisionSorter, newest int64, err error) {
+func sortRowsAfterCheckpoint(
+	e engine.Engine, prefix engine.KeyPrefix, rev int64, c CompactionState, maxRows int,
+) (newer *keyindex.RevisionSorter, newest int64, err error) {
 	var kv mvccpb.KeyValue
 	newer, newest = keyindex.NewRevisionSorter(), rev
 	// The checkpoint's revision may have no rows if it was compacted or is the initial revision of an empty
 	// store.
 	found := rev <= max(c.ScheduledRev, firstRevision)
-	err = e.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, prefix, rev), engine.PrefixEnd(prefix.NewKey()), func(key, row []byte) (bool, error) {
-		at, err := decodeKeyAndRow(key, row, &kv)
-		if err != nil {
-			return false, err
-		}
-		if at.Main == rev {
-			found = true
+	err = e.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, prefix, rev), engine.PrefixEnd(prefix.NewKey()),
+		func(key, row []byte) (bool, error) {
+			at, err := decodeKeyAndRow(key, row, &kv)
+			if err != nil {
+				return false, err
+			}
+			if at.Main == rev {
+				found = true
+				return true, nil
+			}
+			if maxRows--; maxRows < 0 || newer.SizeBytes() >= maxStartupSortBytes {
+				return false, fmt.Errorf("%w: the checkpoint is too old: it ends at revision %d, and too many rows were written since",
+					ErrCheckpointMismatch, rev)
+			}
+			newest = at.Main
+			newer.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 			return true, nil
-		}
-		if maxRows--; maxRows < 0 || newer.SizeBytes() >= maxStartupSortBytes {
-			return false, fmt.Errorf("%w: the checkpoint is too old: it ends at revision %d, and too many rows were written since", ErrCheckpointMismatch, rev)
-		}
-		newest = at.Main
-		newer.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
-		return true, nil
-	})
+		})
 	if err == nil && !found {
-		err = fmt.Errorf("%w: the checkpoint is unusable because its revision %d is missing from the stored rows", ErrCheckpointMismatch, rev)
+		err = fmt.Errorf("%w: the checkpoint is unusable because its revision %d is missing from the stored rows",
+			ErrCheckpointMismatch, rev)
 	}
 	newer.Finish()
 	return newer, newest, err

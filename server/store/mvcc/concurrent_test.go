@@ -132,15 +132,16 @@ func (c *readerCheck) ok() bool {
 // a put event without one.
 func (c *readerCheck) historyOK() bool {
 	from := c.s.Rev() - 4
-	_, err := c.s.History(from, from+10, 1<<20, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
-		if rev <= max(2, from) {
+	_, err := c.s.History(from, from+10, 1<<20, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys},
+		func(rev int64, evs []*mvccpb.Event) error {
+			if rev <= max(2, from) {
+				return nil
+			}
+			if len(evs) != 2 || evs[0].PrevKv == nil || evs[1].PrevKv != nil {
+				return fmt.Errorf("revision %d: %s", rev, showEvents(evs))
+			}
 			return nil
-		}
-		if len(evs) != 2 || evs[0].PrevKv == nil || evs[1].PrevKv != nil {
-			return fmt.Errorf("revision %d: %s", rev, showEvents(evs))
-		}
-		return nil
-	})
+		})
 	if err != nil && !errors.Is(err, ErrCompacted) {
 		c.t.Errorf("history from %d: %v", from, err)
 		return false

@@ -115,10 +115,11 @@ func readAll(t *testing.T, s *Store) (all string, hash uint32) {
 		}
 		all += showRange(r, err)
 	}
-	_, err := s.History(max(s.CompactRev(), 1), s.Rev(), 100, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
-		all += showEvents(evs)
-		return nil
-	})
+	_, err := s.History(max(s.CompactRev(), 1), s.Rev(), 100, NoRevisionSizeLimit,
+		HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
+			all += showEvents(evs)
+			return nil
+		})
 	if err != nil && !errors.Is(err, engine.ErrCorrupt) {
 		t.Fatalf("history: %v", err)
 	}

@@ -30,7 +30,9 @@ const NoRevisionSizeLimit = math.MaxInt
 //
 // It returns ErrCompacted if from is below the compact revision. The compact revision itself can be read, as
 // in etcd.
-func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error) {
+func (s *Store) History(
+	from, to int64, maxBytes, largeBytes int, filter HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error,
+) (next int64, err error) {
 	if s.IsRetired() {
 		return from, ErrRetired
 	}
@@ -118,7 +120,8 @@ func (h *historyReader) readRows(from int64) error {
 	if h.filter.Keys != nil {
 		h.remainingScanCost = s.estimateIndexLookupCost(h.filter.Keys)
 	}
-	if err := s.engine.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, s.prefix, max(from, 0)), appendRevisionPrefix(nil, s.prefix, h.nextRev), h.scanRow); err != nil {
+	if err := s.engine.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, s.prefix, max(from, 0)),
+		appendRevisionPrefix(nil, s.prefix, h.nextRev), h.scanRow); err != nil {
 		return fmt.Errorf("scan revisions from %d: %w", from, err)
 	}
 	if h.indexLookupFromRev == 0 {

@@ -39,7 +39,9 @@ func (s *Store) estimateIndexLookupCost(keys *KeySet) (cost int) {
 func (h *historyReader) readRowsViaIndex(from int64) error {
 	s := h.store
 	s.mu.RLock()
-	l := indexChangeLookup{fromRev: from, toRev: h.nextRev - 1, compactRev: s.compactRev.Load(), maxChanges: max(h.maxBytes/eventOverheadBytes, 1)}
+	l := indexChangeLookup{
+		fromRev: from, toRev: h.nextRev - 1, compactRev: s.compactRev.Load(), maxChanges: max(h.maxBytes/eventOverheadBytes, 1),
+	}
 	defer s.pinReader().unpin()
 	s.mu.RUnlock()
 	if from < l.compactRev {

@@ -95,7 +95,8 @@ func TestLookupDuringSweep(t *testing.T) {
 	var got replayed
 	e.fn = func() {
 		got = replayed{}
-		if _, err := s.History(rev, rev, 1<<20, NoRevisionSizeLimit, HistoryFilter{Keys: NewKeySet(KeyRange{[]byte("k"), []byte("l")})}, got.add); err != nil {
+		if _, err := s.History(rev, rev, 1<<20, NoRevisionSizeLimit,
+			HistoryFilter{Keys: NewKeySet(KeyRange{[]byte("k"), []byte("l")})}, got.add); err != nil {
 			t.Error(err)
 		}
 	}

@@ -103,7 +103,10 @@ func TestPreviousValuesOfManyEvents(t *testing.T) {
 	fastest := func(maxBytes int) time.Duration {
 		best := time.Hour
 		for range 5 {
-			h := historyReader{store: s, filter: HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, rows: make([]historyRow, events), maxBytes: maxBytes, maxRevisionBytes: NoRevisionSizeLimit}
+			h := historyReader{
+				store: s, filter: HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, rows: make([]historyRow, events),
+				maxBytes: maxBytes, maxRevisionBytes: NoRevisionSizeLimit,
+			}
 			begin := time.Now()
 			if err := h.loadPrevValues(slots); err != nil || len(h.rows) != events {
 				t.Fatalf("%d of %d events are left, %v", len(h.rows), events, err)

@@ -95,10 +95,11 @@ func (f *Importer) RowBytes() int64 { return f.store.RowBytes() }
 
 // ForEachRow calls fn for each row of the revisions from..to, in order. A row is valid only during the call.
 func ForEachRow(r engine.Reader, prefix engine.KeyPrefix, from, to int64, fn func(Row) error) error {
-	err := r.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, prefix, from), appendRevisionPrefix(nil, prefix, to+1), func(key, value []byte) (bool, error) {
-		err := fn(Row{Key: key[len(prefix.NewKey()):], Value: value})
-		return err == nil, err
-	})
+	err := r.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, prefix, from),
+		appendRevisionPrefix(nil, prefix, to+1), func(key, value []byte) (bool, error) {
+			err := fn(Row{Key: key[len(prefix.NewKey()):], Value: value})
+			return err == nil, err
+		})
 	if err != nil {
 		return fmt.Errorf("read revisions from %d: %w", from, err)
 	}

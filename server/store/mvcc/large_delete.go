@@ -153,7 +153,8 @@ func (s *Store) firstPendingDeleteRev(rev int64) int64 {
 func (s *Store) finishLargeDeletes(intents []LargeDelete) error {
 	for _, d := range intents {
 		if keys := s.index.ResumeLargeDelete(d); keys != d.KeyCount {
-			return fmt.Errorf("the unfinished delete at revision %d should cover %d keys, but %d matching keys were found: %w", d.FirstTombstoneRev.Main, d.KeyCount, keys, engine.ErrCorrupt)
+			return fmt.Errorf("the unfinished delete at revision %d should cover %d keys, but %d matching keys were found: %w",
+				d.FirstTombstoneRev.Main, d.KeyCount, keys, engine.ErrCorrupt)
 		}
 		s.index.Publish()
 		for s.pendingLargeDeleteCount.Add(1); s.HasPendingDeletes(); {
@@ -209,8 +210,10 @@ func appendDeleteIntent(dst []byte, d LargeDelete) []byte {
 // decodeDeleteIntent decodes the stored record of an unfinished large delete. The parameter at is the part of
 // the record's key after deleteIntentKeyPrefix.
 func decodeDeleteIntent(at, value []byte) (d LargeDelete, err error) {
-	errCorrupt := fmt.Errorf("large delete record %x is not valid in format %d or %d: %w", at, rangeDeleteIntentVersion, leaseDeleteIntentVersion, engine.ErrCorrupt)
-	if len(at) != 8+4 || len(value) < deleteIntentHeaderBytes || value[0] != rangeDeleteIntentVersion && value[0] != leaseDeleteIntentVersion {
+	errCorrupt := fmt.Errorf("large delete record %x is not valid in format %d or %d: %w", at,
+		rangeDeleteIntentVersion, leaseDeleteIntentVersion, engine.ErrCorrupt)
+	if len(at) != 8+4 || len(value) < deleteIntentHeaderBytes ||
+		value[0] != rangeDeleteIntentVersion && value[0] != leaseDeleteIntentVersion {
 		return d, errCorrupt
 	}
 	d.FirstTombstoneRev = keyindex.Revision{Main: int64(binary.BigEndian.Uint64(at)), Sub: binary.BigEndian.Uint32(at[8:]), Tombstone: true}
@@ -221,7 +224,8 @@ func decodeDeleteIntent(at, value []byte) (d LargeDelete, err error) {
 		}
 		d.Lease, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
 	}
-	if d.FirstTombstoneRev.Main <= firstRevision || keys == 0 || uint64(d.FirstTombstoneRev.Sub)+uint64(keys) > keyindex.MaxSubRevision || uint64(fromLen) > uint64(len(rest)) {
+	if d.FirstTombstoneRev.Main <= firstRevision || keys == 0 ||
+		uint64(d.FirstTombstoneRev.Sub)+uint64(keys) > keyindex.MaxSubRevision || uint64(fromLen) > uint64(len(rest)) {
 		return LargeDelete{}, errCorrupt
 	}
 	d.KeyCount, d.FromKey = int(keys), bytes.Clone(rest[:fromLen])

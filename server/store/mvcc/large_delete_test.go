@@ -47,7 +47,9 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 	key := func() []byte { return fmt.Appendf(nil, "key/%04d", r.IntN(keys)) }
 	end := func() []byte { return [][]byte{nil, {0}, key(), key(), key()}[r.IntN(5)] }
 	read := func(from func(key, end []byte, o RangeOptions) (RangeResult, error)) {
-		o := RangeOptions{Rev: max(s.Rev()-r.Int64N(12), 0) * r.Int64N(2), Limit: 1 + r.Int64N(9), CountOnly: r.IntN(4) == 0, KeysOnly: r.IntN(4) == 0}
+		o := RangeOptions{
+			Rev: max(s.Rev()-r.Int64N(12), 0) * r.Int64N(2), Limit: 1 + r.Int64N(9), CountOnly: r.IntN(4) == 0, KeysOnly: r.IntN(4) == 0,
+		}
 		answers.WriteString(showRange(from(key(), end(), o)))
 	}
 	var later []func()
@@ -284,10 +286,11 @@ func deleting(t *testing.T) *Store {
 func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	s := deleting(t)
 	history := func(from int64) (events string, next int64, err error) {
-		next, err = s.History(from, 8, 1<<20, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(_ int64, evs []*mvccpb.Event) error {
-			events += showEvents(evs)
-			return nil
-		})
+		next, err = s.History(from, 8, 1<<20, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys},
+			func(_ int64, evs []*mvccpb.Event) error {
+				events += showEvents(evs)
+				return nil
+			})
 		return events, next, err
 	}
 	for from, want := range map[int64]int64{2: 7, 8: 9} {
@@ -300,7 +303,9 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	}
 	_, _, historyErr := history(7)
 	_, _, _, hashErr := s.HashKV(0)
-	for what, err := range map[string]error{"history": historyErr, "hash": hashErr, "copy": CheckNoPendingLargeDeletes(s.engine, s.prefix)} {
+	for what, err := range map[string]error{
+		"history": historyErr, "hash": hashErr, "copy": CheckNoPendingLargeDeletes(s.engine, s.prefix),
+	} {
 		if !errors.Is(err, ErrDeletePending) {
 			t.Errorf("the %s: %v, want %v", what, err, ErrDeletePending)
 		}
@@ -320,7 +325,8 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 // Feature level 8 writes these bytes, so later versions must be able to read them.
 func TestRangeDeleteIntentFormat(t *testing.T) {
 	s := deleting(t)
-	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00", "\x01\x00\x00\x00\x03\x00\x00\x00\x01be"
+	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00",
+		"\x01\x00\x00\x00\x03\x00\x00\x00\x01be"
 	if got := rowsIn(t, s.engine, engine.MetaSpace, s.prefix.NewKey()); !slices.Equal(got, []string{key + "=" + value}) {
 		t.Fatalf("the rows are %q", got)
 	}

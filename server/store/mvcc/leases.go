@@ -46,7 +46,9 @@ type LeaseKeys interface {
 func (w *Writer) DeleteLeaseKeys(lease int64, keys LeaseKeys, allowLarge bool) (deleted int) {
 	x, ids := w.store.index, w.leaseKeyIDs(lease, keys)
 	if allowLarge && w.shouldDeferDelete(len(ids)) {
-		w.beginLargeDelete(LargeDelete{FromKey: x.AppendKey(nil, ids[0]), ToKey: append(x.AppendKey(nil, ids[len(ids)-1]), 0), Lease: lease}, ids)
+		w.beginLargeDelete(LargeDelete{
+			FromKey: x.AppendKey(nil, ids[0]), ToKey: append(x.AppendKey(nil, ids[len(ids)-1]), 0), Lease: lease,
+		}, ids)
 	} else {
 		w.deleteImmediately(ids)
 	}

@@ -72,11 +72,12 @@ func (l *BulkLoadIndexer) WriteCheckpoint(w io.WriterAt, applied AppliedEntryID,
 	for i, p := range l.parts {
 		sorters[i] = p.sorter
 	}
-	return keyindex.WriteCheckpointFromSorters(w, newCheckpointHeader(l.prefix, applied, l.Rev(c), c.FinishedRev), sorters, func(lease int64, key []byte) {
-		if l.sampleKeyByLease[lease] == nil {
-			l.sampleKeyByLease[lease] = append([]byte{}, key...)
-		}
-	})
+	return keyindex.WriteCheckpointFromSorters(w, newCheckpointHeader(l.prefix, applied, l.Rev(c), c.FinishedRev),
+		sorters, func(lease int64, key []byte) {
+			if l.sampleKeyByLease[lease] == nil {
+				l.sampleKeyByLease[lease] = append([]byte{}, key...)
+			}
+		})
 }
 
 // SampleKeyByLease maps each lease that has live keys to one of those keys. It is complete after WriteCheckpoint,

@@ -39,7 +39,9 @@ func newModel() *model {
 func (m *model) begin() { m.next = maps.Clone(m.at[m.rev]) }
 
 func (m *model) put(key, value string, lease int64) (prevLease int64) {
-	kv := &mvccpb.KeyValue{Key: []byte(key), Value: []byte(value), Lease: lease, CreateRevision: m.rev + 1, ModRevision: m.rev + 1, Version: 1}
+	kv := &mvccpb.KeyValue{
+		Key: []byte(key), Value: []byte(value), Lease: lease, CreateRevision: m.rev + 1, ModRevision: m.rev + 1, Version: 1,
+	}
 	if old := m.next[key]; old != nil {
 		kv.CreateRevision, kv.Version, prevLease = old.CreateRevision, old.Version+1, old.Lease
 	}
@@ -331,19 +333,20 @@ func (r *modelRun) history() {
 	last := from - 1
 	odd := func(key []byte) bool { return key[len(key)-1]%2 == 1 }
 	wantsPrev := []func([]byte) bool{nil, PrevKVForAllKeys, odd}[r.rnd.IntN(3)]
-	next, err := r.s.History(from, to, r.rnd.IntN(500), NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: wantsPrev}, func(rev int64, evs []*mvccpb.Event) error {
-		want := withPrevs(r.m.events[rev], wantsPrev)
-		if rev == r.m.compacted {
-			// At the compact revision, previous values are compacted, and all but the last change of each key
-			// may be too.
-			want, evs = lastOfEach(want), lastOfEach(evs)
-		}
-		if rev <= last || last > 1 && rev != last+1 || showEvents(evs) != showEvents(want) {
-			r.t.Fatalf("history of %d after %d:\n%swant\n%s", rev, last, showEvents(evs), showEvents(want))
-		}
-		last = rev
-		return nil
-	})
+	next, err := r.s.History(from, to, r.rnd.IntN(500), NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: wantsPrev},
+		func(rev int64, evs []*mvccpb.Event) error {
+			want := withPrevs(r.m.events[rev], wantsPrev)
+			if rev == r.m.compacted {
+				// At the compact revision, previous values are compacted, and all but the last change of each key
+				// may be too.
+				want, evs = lastOfEach(want), lastOfEach(evs)
+			}
+			if rev <= last || last > 1 && rev != last+1 || showEvents(evs) != showEvents(want) {
+				r.t.Fatalf("history of %d after %d:\n%swant\n%s", rev, last, showEvents(evs), showEvents(want))
+			}
+			last = rev
+			return nil
+		})
 	if from < r.m.compacted {
 		if !errors.Is(err, ErrCompacted) {
 			r.t.Fatalf("history from %d, compacted %d: %v", from, r.m.compacted, err)

@@ -168,7 +168,8 @@ func TestLongReadsDoNotCacheLargeRows(t *testing.T) {
 		w.Put([]byte("small"), nil, 0)
 	})
 	for _, c := range []struct{ limit, want int }{{0, 1}, {2, 3}} {
-		if _, err := s.Range([]byte{0}, []byte{0}, RangeOptions{Limit: int64(c.limit)}); err != nil || s.rowCache.locations.rowCount != c.want {
+		if _, err := s.Range([]byte{0}, []byte{0}, RangeOptions{Limit: int64(c.limit)}); err != nil ||
+			s.rowCache.locations.rowCount != c.want {
 			t.Errorf("limit %d: %d rows are cached, want %d, %v", c.limit, s.rowCache.locations.rowCount, c.want, err)
 		}
 	}

@@ -89,7 +89,9 @@ func TestRowKeysOrderAndParse(t *testing.T) {
 		}
 	}
 	good := appendRowKey(nil, 7, keyindex.Revision{Main: 2, Sub: 1, Tombstone: true})
-	for _, bad := range [][]byte{nil, good[:20], append(append([]byte(nil), good[:21]...), 'x'), bytes.Replace(good, []byte{mainSubRevSeparator}, []byte{'-'}, 1)} {
+	for _, bad := range [][]byte{
+		nil, good[:20], append(append([]byte(nil), good[:21]...), 'x'), bytes.Replace(good, []byte{mainSubRevSeparator}, []byte{'-'}, 1),
+	} {
 		if _, err := parseRowKey(bad); !errors.Is(err, engine.ErrCorrupt) {
 			t.Fatalf("key %x: error %v", bad, err)
 		}

@@ -114,7 +114,8 @@ func newSharedStore(e engine.Engine, prefix engine.KeyPrefix, c CompactionState,
 
 // RetiredCopy returns a retired store at the same revision as s. It holds no keys, and its reads fail.
 func (s *Store) RetiredCopy() *Store {
-	e := newSharedStore(s.engine, s.prefix, CompactionState{ScheduledRev: s.CompactRev(), FinishedRev: s.finishedCompactRev.Load()}, new(WriterMemory))
+	e := newSharedStore(s.engine, s.prefix,
+		CompactionState{ScheduledRev: s.CompactRev(), FinishedRev: s.finishedCompactRev.Load()}, new(WriterMemory))
 	e.publishedRev.Store(s.Rev())
 	e.Retire(0)
 	return e

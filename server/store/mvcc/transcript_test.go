@@ -205,10 +205,11 @@ func (s *scene) history(args []string) (out string) {
 	if len(args) > 2 {
 		bytes = int(s.num(args[2]))
 	}
-	next, err := s.store.History(s.num(args[0]), s.num(args[1]), bytes, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
-		out += fmt.Sprintf("rev %d\n%s", rev, showEvents(evs))
-		return nil
-	})
+	next, err := s.store.History(s.num(args[0]), s.num(args[1]), bytes, NoRevisionSizeLimit,
+		HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
+			out += fmt.Sprintf("rev %d\n%s", rev, showEvents(evs))
+			return nil
+		})
 	if err != nil {
 		return out + err.Error()
 	}

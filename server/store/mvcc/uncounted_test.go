@@ -34,7 +34,8 @@ func TestUncountedRangeEndsAtItsLimit(t *testing.T) {
 			t.Errorf("revision %d: got other pairs than a counted read", rev)
 		}
 	}
-	if r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: old, CountOnly: true, SkipCount: true}); err != nil || r.Count != keys {
+	if r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: old, CountOnly: true, SkipCount: true}); err != nil ||
+		r.Count != keys {
 		t.Errorf("a read of the count alone gives %d, %v", r.Count, err)
 	}
 }
@@ -50,7 +51,8 @@ func TestReserveErrorAbortsRange(t *testing.T) {
 	put(t, s, "l", "v")
 	gone := errors.New("nobody waits")
 	for name, o := range map[string]RangeOptions{
-		"values": {}, "keys": {KeysOnly: true}, "an old count": {Rev: old, CountOnly: true}, "beyond the limit": {Rev: old, Limit: 1}, "encoded": {ProtobufFieldTag: 0x12},
+		"values": {}, "keys": {KeysOnly: true}, "an old count": {Rev: old, CountOnly: true},
+		"beyond the limit": {Rev: old, Limit: 1}, "encoded": {ProtobufFieldTag: 0x12},
 	} {
 		asked := 0
 		o.ReserveBytes = func(int) error {

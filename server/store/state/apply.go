@@ -170,7 +170,8 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 		}
 		out.EntryResults[i] = r
 		next.appliedIndex, next.appliedTerm = e.Index, e.Term
-		if a.engineBatch.SizeBytes() > maxBatchBytes || a.engineBatch.Len() > maxBatchOps || a.responseReadTracker.remainingBudgetBytes <= 0 {
+		if a.engineBatch.SizeBytes() > maxBatchBytes || a.engineBatch.Len() > maxBatchOps ||
+			a.responseReadTracker.remainingBudgetBytes <= 0 {
 			out.EntryResults = out.EntryResults[:i+1]
 			break
 		}
@@ -198,7 +199,8 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 	m.publishCatalog(&m.batchState)
 	next.cluster = a.cluster
 	m.published.Store(next)
-	out.DefaultKeyspaceEvents, out.DefaultKeyspaceRev, out.DeletedKeyspaces = a.events, a.currentRev, slices.Concat(a.deletedKeyspaces, a.softDeletedKeyspaces)
+	out.DefaultKeyspaceEvents, out.DefaultKeyspaceRev, out.DeletedKeyspaces =
+		a.events, a.currentRev, slices.Concat(a.deletedKeyspaces, a.softDeletedKeyspaces)
 	// Clear the slices, so that the keyspaces in them can be garbage collected before the next batch.
 	a.keyspaceAppliers, a.createdKeyspaces, a.deletedKeyspaces, a.softDeletedKeyspaces, a.purgedKeyspaces = nil, nil, nil, nil, nil
 	return out, nil
@@ -233,7 +235,8 @@ func dropPrevValues(revs []RevisionEvents) {
 // publishBatch makes the batch's changes to the keyspace visible to readers.
 func (a *applier) publishBatch() {
 	a.kvWriter.Publish()
-	if was := a.keyspace.metadata.Load(); was.auth != a.authState || !slices.Equal(was.alarms, a.alarms) || was.replication != a.replication {
+	if was := a.keyspace.metadata.Load(); was.auth != a.authState || !slices.Equal(was.alarms, a.alarms) ||
+		was.replication != a.replication {
 		a.keyspace.setMetadata(&keyspaceMetadata{auth: a.authState, alarms: a.alarms, replication: a.replication})
 		if was.replication.IsWritable() != a.replication.IsWritable() {
 			a.machine.catalog.changeCount.Add(1) // the leader must stop or resume expiring the keyspace's leases
@@ -254,7 +257,10 @@ func (m *Machine) beginBatch(p *publishedGroupState, entries []Entry) *applier {
 	for i := range entries {
 		commands += len(entries[i].Commands)
 	}
-	m.batchState = batchState{machine: m, engineBatch: m.reusedEngineBatch, cluster: p.cluster, responseReadTracker: responseReadTracker{remainingBudgetBytes: m.opts.ReadBudgetBytes}}
+	m.batchState = batchState{
+		machine: m, engineBatch: m.reusedEngineBatch, cluster: p.cluster,
+		responseReadTracker: responseReadTracker{remainingBudgetBytes: m.opts.ReadBudgetBytes},
+	}
 	m.applier.resetForBatch(&m.batchState, m.Keyspace, m.canSkipPrevValues)
 	m.applier.events = make([]RevisionEvents, 0, commands)
 	return &m.applier
@@ -265,7 +271,8 @@ func (a *applier) resetForBatch(s *batchState, k *Keyspace, skipPrevValues func(
 	current := k.metadata.Load()
 	*a = applier{
 		batchState: s, keyspace: k, keyPrefix: k.keyPrefix, leases: k.leases, kvWriter: k.KV().BeginBatch(s.engineBatch),
-		authState: current.auth, alarms: current.alarms, replication: current.replication, tokens: k.tokens, compactRev: k.KV().CompactRev(), currentRev: k.KV().Rev(),
+		authState: current.auth, alarms: current.alarms, replication: current.replication, tokens: k.tokens,
+		compactRev: k.KV().CompactRev(), currentRev: k.KV().Rev(),
 		preallocatedPutResponses: a.preallocatedPutResponses,
 	}
 	if k.FeatureLevel() >= FeatureLevelLargeDeletes {
@@ -304,7 +311,8 @@ func (a *applier) applierFor(k *Keyspace) *applier {
 
 func (a *applier) applyEntry(e Entry) (EntryResult, error) {
 	var r EntryResult
-	a.entryIndex, a.entryTerm, a.importedKeyspaceIDs, a.responseReadTracker.noClientWaiting = e.Index, e.Term, a.importedKeyspaceIDs[:0], e.NoClientWaiting
+	a.entryIndex, a.entryTerm, a.importedKeyspaceIDs, a.responseReadTracker.noClientWaiting =
+		e.Index, e.Term, a.importedKeyspaceIDs[:0], e.NoClientWaiting
 	if e.MemberChange != nil {
 		r.MemberChangeResult = a.applyMemberChange(*e.MemberChange)
 	}
@@ -340,7 +348,8 @@ func isCommandError(err error) bool {
 	for _, known := range []error{
 		ErrKeyNotFound, ErrNoSpace, ErrCorrupt, ErrMalformedCommand,
 		ErrMemberIDRemoved, ErrMemberNotFound, ErrPeerURLExists, ErrMembersChanged,
-		ErrKeyspaceNotFound, ErrKeyspaceExists, ErrNameUsedByDeletedKeyspace, ErrInvalidKeyspaceName, ErrTooManyKeyspaces, ErrNotDefaultKeyspace,
+		ErrKeyspaceNotFound, ErrKeyspaceExists, ErrNameUsedByDeletedKeyspace, ErrInvalidKeyspaceName,
+		ErrTooManyKeyspaces, ErrNotDefaultKeyspace,
 		ErrReplica, ErrFenced, ErrStaleReplication,
 		ErrKeyspaceMoving, ErrStalePlacement, ErrGroupExists, ErrGroupNotFound, ErrTooManyGroups, ErrLastVoter,
 		mvcc.ErrCompacted, mvcc.ErrFutureRev,
@@ -385,7 +394,8 @@ func (a *applier) applyMemberChange(c MemberChange) MemberChangeResult {
 		return MemberChangeResult{Err: err}
 	}
 	id := c.Member.ID
-	if _, leaving := slices.BinarySearch(a.cluster.leavingMemberIDs, id); c.Kind == RemoveMember && len(a.cluster.additionalGroups) > 0 && !leaving {
+	if _, leaving := slices.BinarySearch(a.cluster.leavingMemberIDs, id); c.Kind == RemoveMember &&
+		len(a.cluster.additionalGroups) > 0 && !leaving {
 		// A Raft group was added after this removal was proposed.
 		return MemberChangeResult{Err: ErrMemberStillInOtherGroups}
 	}

@@ -66,7 +66,8 @@ func seeded(t *testing.T) *testMachine {
 func TestFailedCommandsChangeNothing(t *testing.T) {
 	badTxn := func(last *pb.RequestOp) *pb.TxnRequest {
 		return &pb.TxnRequest{Success: []*pb.RequestOp{
-			opPut(put("new", "x")), opDelete(&pb.DeleteRangeRequest{Key: []byte("a")}), opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{last}}),
+			opPut(put("new", "x")), opDelete(&pb.DeleteRangeRequest{Key: []byte("a")}),
+			opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{last}}),
 		}}
 	}
 	keepValue := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), IgnoreValue: true} }
@@ -179,7 +180,10 @@ func TestTxn(t *testing.T) {
 		readA,
 		opTxn(&pb.TxnRequest{
 			Compare: []*pb.Compare{{Key: []byte("a"), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte("1")}}},
-			Success: []*pb.RequestOp{opDelete(&pb.DeleteRangeRequest{Key: []byte("b")}), opRange(&pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c"), CountOnly: true})},
+			Success: []*pb.RequestOp{
+				opDelete(&pb.DeleteRangeRequest{Key: []byte("b")}),
+				opRange(&pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c"), CountOnly: true}),
+			},
 		}),
 	}})
 	at := func(rev int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: rev} }
@@ -316,7 +320,8 @@ func TestClusterVersion(t *testing.T) {
 	if err := m.runAll(Command{Kind: KindClusterVersion, Body: []byte("3.7.0")}).EntryResults[0].CommandResults[0].Err; err != nil {
 		t.Fatal(err)
 	}
-	if err := m.runAll(Command{Kind: KindClusterVersion, Body: []byte("three")}).EntryResults[0].CommandResults[0].Err; !errors.Is(err, ErrMalformedCommand) {
+	if err := m.runAll(Command{Kind: KindClusterVersion, Body: []byte("three")}).EntryResults[0].CommandResults[0].Err; !errors.Is(err,
+		ErrMalformedCommand) {
 		t.Errorf("got %v", err)
 	}
 	if v := m.ClusterVersion(); v != "3.7.0" {
@@ -327,7 +332,8 @@ func TestClusterVersion(t *testing.T) {
 func TestDowngrade(t *testing.T) {
 	m := newMachine(t)
 	run := func(on bool, target string) error {
-		return m.runAll(command(t, KindDowngrade, &pb.DowngradeInfo{Enabled: on, TargetVersion: target})).EntryResults[0].CommandResults[0].Err
+		return m.runAll(command(t, KindDowngrade, &pb.DowngradeInfo{Enabled: on, TargetVersion: target})).
+			EntryResults[0].CommandResults[0].Err
 	}
 	if err := run(true, "3.6.0"); err != nil || m.DowngradeTargetVersion() != "3.6.0" {
 		t.Errorf("enabled: %q, %v", m.DowngradeTargetVersion(), err)
@@ -357,7 +363,9 @@ func TestReadTxnRefusesWrites(t *testing.T) {
 	if _, err := m.ReadTxn(write); err == nil {
 		t.Error("it was answered")
 	}
-	if txn.IsReadOnly(&pb.TxnRequest{Success: []*pb.RequestOp{opTxn(&pb.TxnRequest{Failure: []*pb.RequestOp{opRange(&pb.RangeRequest{})}})}}) {
+	if txn.IsReadOnly(&pb.TxnRequest{
+		Success: []*pb.RequestOp{opTxn(&pb.TxnRequest{Failure: []*pb.RequestOp{opRange(&pb.RangeRequest{})}})},
+	}) {
 		t.Error("a nested transaction counts as reading")
 	}
 }

@@ -10,7 +10,9 @@ import (
 )
 
 // applyAuthChange decodes body into r, applies it to the auth state, and returns resp on success.
-func applyAuthChange[R proto.Message](a *applier, body []byte, r R, change func(*auth.State, *engine.Batch, R) (*auth.State, error), resp proto.Message) (proto.Message, error) {
+func applyAuthChange[R proto.Message](
+	a *applier, body []byte, r R, change func(*auth.State, *engine.Batch, R) (*auth.State, error), resp proto.Message,
+) (proto.Message, error) {
 	if err := decodeCommandBody(body, r); err != nil {
 		return nil, err
 	}
@@ -91,7 +93,8 @@ func (a *applier) applyUserDelete(body []byte) (proto.Message, error) {
 // applyUserChangePassword changes a password and invalidates the user's tokens.
 func (a *applier) applyUserChangePassword(body []byte) (proto.Message, error) {
 	r := &pb.AuthUserChangePasswordRequest{}
-	resp, err := applyAuthChange(a, body, r, (*auth.State).ChangePassword, &pb.AuthUserChangePasswordResponse{Header: a.newResponseHeader()})
+	resp, err := applyAuthChange(a, body, r, (*auth.State).ChangePassword,
+		&pb.AuthUserChangePasswordResponse{Header: a.newResponseHeader()})
 	if err == nil {
 		a.tokens.InvalidateUser(r.Name)
 	}

@@ -240,7 +240,9 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 		t.Helper()
 		m.applier.resetForBatch(&m.batchState, m.Keyspace, nil)
 		m.applier.callerIdentity = m.as("u")
-		if c := (leasePermissionCheck{m.applier.currentCaller(), denied}); !slices.Contains(m.applier.keyspace.permissionChecksByLease[1], c) {
+		if c := (leasePermissionCheck{
+			m.applier.currentCaller(), denied,
+		}); !slices.Contains(m.applier.keyspace.permissionChecksByLease[1], c) {
 			t.Errorf("known are %v, want %v", m.applier.keyspace.permissionChecksByLease[1], c)
 		}
 	}

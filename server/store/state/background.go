@@ -191,5 +191,8 @@ func (m *Machine) startPurgeScan(offload func(*BackgroundScan)) {
 // goroutine.
 func (m *Machine) CompactionStats() CompactionStats {
 	s := CompactionStats(m.KV().CompactionStats())
-	return CompactionStats{FinishedCount: s.FinishedCount + m.compactionStats.FinishedCount, RemovedRowCount: s.RemovedRowCount + m.compactionStats.RemovedRowCount}
+	return CompactionStats{
+		FinishedCount:   s.FinishedCount + m.compactionStats.FinishedCount,
+		RemovedRowCount: s.RemovedRowCount + m.compactionStats.RemovedRowCount,
+	}
 }

@@ -125,7 +125,8 @@ func putRestoredKeyspaces(b *engine.Batch, g GroupID, all []RestoredKeyspace) (l
 const preRestoreMaxRevRowName = "restored/revision"
 
 func putPreRestoreMaxRev(b *engine.Batch, prefix engine.KeyPrefix, rev int64) {
-	b.Put(engine.MetaSpace, prefix.NewKey([]byte(preRestoreMaxRevRowName)), binary.BigEndian.AppendUint64([]byte{rowFormatVersion}, uint64(rev)))
+	b.Put(engine.MetaSpace, prefix.NewKey([]byte(preRestoreMaxRevRowName)),
+		binary.BigEndian.AppendUint64([]byte{rowFormatVersion}, uint64(rev)))
 }
 
 // readPreRestoreMaxRev returns the revision stored in the row preRestoreMaxRevRowName, or 0 if the row does

@@ -172,7 +172,10 @@ func (c *catalogRows) decodeRow(name, v *decoder) {
 	}
 	if bytes.HasPrefix(name.remaining, []byte(deletedNameRowSegment)) {
 		name.readN(len(deletedNameRowSegment))
-		c.deletedByName = c.deletedByName.withRecord(deletedKeyspaceRecord{id: name.toKeyspaceID(name.readUint64()), lastRev: int64(v.readUint64()), deletionRaftIndex: v.readUint64(), name: string(v.readBytes())})
+		c.deletedByName = c.deletedByName.withRecord(deletedKeyspaceRecord{
+			id: name.toKeyspaceID(name.readUint64()), lastRev: int64(v.readUint64()),
+			deletionRaftIndex: v.readUint64(), name: string(v.readBytes()),
+		})
 		return
 	}
 	switch kind := string(name.remaining[:min(len(name.remaining), len(info))]); kind {
@@ -317,7 +320,8 @@ func CheckKeyspaceName(name string) error {
 		valid = valid && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
 	}
 	if !valid {
-		return fmt.Errorf("%w: %q: use up to %d lowercase letters, digits and hyphens, and do not start or end with a hyphen", ErrInvalidKeyspaceName, name, MaxKeyspaceNameLen)
+		return fmt.Errorf("%w: %q: use up to %d lowercase letters, digits and hyphens, and do not start or end with a hyphen",
+			ErrInvalidKeyspaceName, name, MaxKeyspaceNameLen)
 	}
 	if name == "default" {
 		return fmt.Errorf("%w: %q is reserved for the default keyspace", ErrInvalidKeyspaceName, name)

@@ -15,7 +15,8 @@ func TestNameOfDeletedKeyspace(t *testing.T) {
 	if now := m.KeyspaceByName("one"); now == nil || now.ID() == old.ID() {
 		t.Fatalf("the name is that of %v", now)
 	}
-	if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
+	if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err,
+		ErrKeyspaceExists) {
 		t.Errorf("the name is taken twice: %v", r.Err)
 	}
 }

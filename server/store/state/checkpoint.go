@@ -52,9 +52,11 @@ func openDefaultKeyStore(o Options, s *storedState) (kv *mvcc.Store, checkpointI
 	}
 	if o.IndexCheckpoint != nil {
 		var checkpointAt mvcc.AppliedEntryID
-		kv, checkpointAt, err = mvcc.OpenCheckpoint(o.Engine, o.Group.Prefix(), o.IndexCheckpoint, mvcc.AppliedEntryID{Index: s.appliedIndex, Term: s.appliedTerm})
+		kv, checkpointAt, err = mvcc.OpenCheckpoint(o.Engine, o.Group.Prefix(), o.IndexCheckpoint,
+			mvcc.AppliedEntryID{Index: s.appliedIndex, Term: s.appliedTerm})
 		if err == nil && kv.Rev() != s.rev {
-			err = fmt.Errorf("%w: the checkpoint ends at revision %d, but the state is at revision %d", mvcc.ErrCheckpointMismatch, kv.Rev(), s.rev)
+			err = fmt.Errorf("%w: the checkpoint ends at revision %d, but the state is at revision %d",
+				mvcc.ErrCheckpointMismatch, kv.Rev(), s.rev)
 		}
 		if o.OnCheckpointLoad != nil {
 			o.OnCheckpointLoad(err)
@@ -73,7 +75,8 @@ func openDefaultKeyStore(o Options, s *storedState) (kv *mvcc.Store, checkpointI
 // index.
 func (s *storedState) checkStoreRevision(kv *mvcc.Store) error {
 	if s.rev != 0 && kv.Rev() != s.rev && !kv.IsRetired() {
-		return fmt.Errorf("applied index %d records revision %d, but the stored rows end at revision %d: %w", s.appliedIndex, s.rev, kv.Rev(), engine.ErrCorrupt)
+		return fmt.Errorf("applied index %d records revision %d, but the stored rows end at revision %d: %w",
+			s.appliedIndex, s.rev, kv.Rev(), engine.ErrCorrupt)
 	}
 	return nil
 }

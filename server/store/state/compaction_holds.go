@@ -109,7 +109,9 @@ func (k *Keyspace) HoldCompactionForReader(reader ChangeFeedReader, fromRev int6
 		}
 		return
 	}
-	s.readerHolds = slices.DeleteFunc(s.readerHolds, func(o readerCompactionHold) bool { return o.reader == reader || now.After(o.expiresAt) })
+	s.readerHolds = slices.DeleteFunc(s.readerHolds, func(o readerCompactionHold) bool {
+		return o.reader == reader || now.After(o.expiresAt)
+	})
 	sameScope := 0
 	for _, o := range s.readerHolds {
 		if o.reader.FollowsAllKeyspaces == reader.FollowsAllKeyspaces {
@@ -117,7 +119,8 @@ func (k *Keyspace) HoldCompactionForReader(reader ChangeFeedReader, fromRev int6
 		}
 	}
 	if sameScope < maxCompactionHoldReaders {
-		s.readerHolds = append(s.readerHolds, readerCompactionHold{reader: reader, fromRev: fromRev, expiresAt: now.Add(MaxCompactionDelay)})
+		s.readerHolds = append(s.readerHolds,
+			readerCompactionHold{reader: reader, fromRev: fromRev, expiresAt: now.Add(MaxCompactionDelay)})
 	}
 }
 
@@ -134,7 +137,9 @@ func (k *Keyspace) isCompactionDelayed() bool {
 	// Check the compaction holds before activeReadCount. CompleteResponse increments the count before
 	// releasing its compaction hold, so this order cannot miss a read that is just starting.
 	forResponses := s.mustWaitForResponse(to, now) || s.activeReadCount.Load() > 0
-	if !forResponses && !slices.ContainsFunc(s.readerHolds, func(o readerCompactionHold) bool { return o.fromRev < to && now.Before(o.expiresAt) }) {
+	if !forResponses && !slices.ContainsFunc(s.readerHolds, func(o readerCompactionHold) bool {
+		return o.fromRev < to && now.Before(o.expiresAt)
+	}) {
 		return false
 	}
 	if s.compactionDelayedSince.IsZero() {

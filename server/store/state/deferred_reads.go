@@ -136,10 +136,13 @@ func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error
 		}
 	}
 	if a.deferredReads == nil {
-		a.deferredReads = &DeferredReads{keyspace: c.keyspace, compactionHold: c.keyspace.compactionHolds.addResponseHold(c.keyspace.KV().CompactRev())}
+		a.deferredReads = &DeferredReads{
+			keyspace: c.keyspace, compactionHold: c.keyspace.compactionHolds.addResponseHold(c.keyspace.KV().CompactRev()),
+		}
 	}
 	// Clone r, because its keys may alias the Raft entry, whose memory may be reused before the read.
-	a.deferredReads.reads = append(a.deferredReads.reads, deferredRead{request: proto.CloneOf(r), readPoint: c.kvWriter.ReadPoint(), response: into})
+	a.deferredReads.reads = append(a.deferredReads.reads,
+		deferredRead{request: proto.CloneOf(r), readPoint: c.kvWriter.ReadPoint(), response: into})
 	return nil
 }
 

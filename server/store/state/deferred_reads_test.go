@@ -121,8 +121,9 @@ func TestDeferredReadFailure(t *testing.T) {
 	full := errors.New("no memory")
 	list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}}}
 	for effect, c := range map[string]Command{
-		"the change took effect": command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}),
-		"nothing was changed":    command(t, KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{list}}),
+		"the change took effect": command(t, KindDeleteRange,
+			&pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}),
+		"nothing was changed": command(t, KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{list}}),
 	} {
 		r := withValues(t, 3, 1).runAll(c).EntryResults[0].CommandResults[0]
 		err := r.DeferredReads.CompleteResponse(func(int) error { return full })
@@ -203,7 +204,8 @@ func TestEventsOfALargeDelete(t *testing.T) {
 		out := m.runAll(command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
 		r := out.DefaultKeyspaceEvents[len(out.DefaultKeyspaceEvents)-1]
 		if len(r.Events) != keys || r.PrevValuesOmitted == want || (r.Events[keys-1].PrevKv != nil) != want {
-			t.Errorf("%d events without previous values: %t; the last one has %v", len(r.Events), r.PrevValuesOmitted, r.Events[keys-1].PrevKv)
+			t.Errorf("%d events without previous values: %t; the last one has %v", len(r.Events), r.PrevValuesOmitted,
+				r.Events[keys-1].PrevKv)
 		}
 	}
 }
@@ -221,7 +223,8 @@ func TestEventsOfLargeValues(t *testing.T) {
 		t.Error("the event of one put lacks the value before it")
 	}
 	if r := large.DefaultKeyspaceEvents[0]; !r.PrevValuesOmitted || len(r.Events) != keys || r.Events[0].PrevKv != nil {
-		t.Errorf("%d events without previous values: %t; the first one has any: %t", len(r.Events), r.PrevValuesOmitted, r.Events[0].PrevKv != nil)
+		t.Errorf("%d events without previous values: %t; the first one has any: %t", len(r.Events),
+			r.PrevValuesOmitted, r.Events[0].PrevKv != nil)
 	}
 }
 
@@ -234,7 +237,9 @@ func TestComparesOfManyKeys(t *testing.T) {
 	}
 	holds := func(key, end string) bool {
 		r := m.do(KindTxn, &pb.TxnRequest{
-			Compare: []*pb.Compare{{Key: []byte(key), RangeEnd: []byte(end), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte("v")}}},
+			Compare: []*pb.Compare{
+				{Key: []byte(key), RangeEnd: []byte(end), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte("v")}},
+			},
 			Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("other")}}}},
 		})
 		return r.(*pb.TxnResponse).Succeeded
@@ -259,8 +264,10 @@ func TestLargeBatchesAreDivided(t *testing.T) {
 		entries[i].Index += uint64(i)
 	}
 	out := m.apply(entries...)
-	if len(out.EntryResults) != len(entries) || len(out.DefaultKeyspaceEvents) != len(entries) || out.DefaultKeyspaceRev != m.KV().Rev() || out.DefaultKeyspaceRev != 1+int64(len(entries)) {
-		t.Errorf("%d entries and %d revisions up to %d, want %d", len(out.EntryResults), len(out.DefaultKeyspaceEvents), out.DefaultKeyspaceRev, len(entries))
+	if len(out.EntryResults) != len(entries) || len(out.DefaultKeyspaceEvents) != len(entries) ||
+		out.DefaultKeyspaceRev != m.KV().Rev() || out.DefaultKeyspaceRev != 1+int64(len(entries)) {
+		t.Errorf("%d entries and %d revisions up to %d, want %d", len(out.EntryResults),
+			len(out.DefaultKeyspaceEvents), out.DefaultKeyspaceRev, len(entries))
 	}
 	if n := m.reusedEngineBatch.SizeBytes(); n > maxBatchBytes {
 		t.Errorf("the last batch has %d bytes", n)

@@ -68,7 +68,8 @@ func TestRangeEncoded(t *testing.T) {
 	if encoded < 20 {
 		t.Errorf("%d answers were encoded", encoded)
 	}
-	if _, _, err := m.RangeEncoded(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 1 << 40}, nil, new(RangeResponseBuffer)); err == nil {
+	if _, _, err := m.RangeEncoded(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 1 << 40}, nil,
+		new(RangeResponseBuffer)); err == nil {
 		t.Error("a revision that is not there was read")
 	}
 }

@@ -96,7 +96,8 @@ func (d *decoder) readUvarint() uint64 {
 func (d *decoder) readListLen(itemBytes int) int {
 	v := d.readUvarint()
 	if v > uint64(len(d.remaining)/itemBytes) {
-		d.setError("truncated list: %d items of at least %d bytes each do not fit into the remaining %d bytes", v, itemBytes, len(d.remaining))
+		d.setError("truncated list: %d items of at least %d bytes each do not fit into the remaining %d bytes", v,
+			itemBytes, len(d.remaining))
 		return 0
 	}
 	return int(v)

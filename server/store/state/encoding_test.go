@@ -114,7 +114,8 @@ func TestTruncation(t *testing.T) {
 // FuzzDecodeCommands checks that any input that decodes is encoded to the same bytes again.
 func FuzzDecodeCommands(f *testing.F) {
 	f.Add(EncodeCommands(ProposerID{1, 2}, 3, sampleCommands))
-	f.Add(EncodeCommands(ProposerID{1, 2}, 3, []Command{{Keyspace: firstKeyspace, Kind: KindPut, Body: []byte("body")}, NewDeleteKeyspaceCommand(firstKeyspace)}))
+	f.Add(EncodeCommands(ProposerID{1, 2}, 3,
+		[]Command{{Keyspace: firstKeyspace, Kind: KindPut, Body: []byte("body")}, NewDeleteKeyspaceCommand(firstKeyspace)}))
 	f.Add(EncodeCommands(ProposerID{}, 1<<40, nil))
 	f.Add([]byte{commandsFormatVersion})
 	f.Add(append(make([]byte, 18), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01))

@@ -55,7 +55,8 @@ var (
 	ErrKeyspaceMoving = errors.New("the keyspace is moving")
 	// ErrNoSpaceForKeyspaceCopy means that the members lack the space to move, import or restore a keyspace.
 	// Apply never returns it; the code that copies the data does.
-	ErrNoSpaceForKeyspaceCopy = errors.New("not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces")
+	ErrNoSpaceForKeyspaceCopy = errors.New(
+		"not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces")
 	// ErrMemberStillInOtherGroups means that the member must first be removed from the other Raft groups; see
 	// NewMemberLeaveCommand.
 	ErrMemberStillInOtherGroups = errors.New("the member still belongs to other Raft groups")

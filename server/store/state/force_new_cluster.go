@@ -167,7 +167,8 @@ func (m *Machine) commandsForMissedImports(others []*Machine) (commands []Comman
 			}
 			_, sourceTerm := sourceGroup.AppliedIndexAndTerm()
 			_, targetTerm := targetGroup.AppliedIndexAndTerm()
-			commands = append(commands, NewSwitchKeyspaceCommand(k.id, ComputeRaftTermOffset(sourceTerm+source.Info().RaftTermOffset, targetTerm)))
+			commands = append(commands,
+				NewSwitchKeyspaceCommand(k.id, ComputeRaftTermOffset(sourceTerm+source.Info().RaftTermOffset, targetTerm)))
 		}
 	}
 	return commands

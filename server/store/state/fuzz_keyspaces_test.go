@@ -58,8 +58,14 @@ func addKeyspaceCommands(f *testing.F) {
 		{NewDeleteKeyspaceAtRevCommand(fuzzOpen, 7), again},
 		{NewRestoreKeyspaceCommand(fuzzOpen), NewFinishImportCommand(fuzzFilling + 1)},
 		{NewSoftDeleteKeyspaceCommand(fuzzOpen, 7, time.UnixMilli(9)), NewUndeleteKeyspaceCommand(fuzzOpen, "again")},
-		{NewSoftDeletePlacementCommand(7, &KeyspaceInfo{ID: fuzzOpen, DeletedAtUnixMillis: 9}), NewPlaceKeyspaceCommand(8, &KeyspaceInfo{ID: fuzzOpen, Name: "again"})},
-		{NewSoftDeleteKeyspaceCommand(fuzzOpen, 7, time.UnixMilli(9)), NewPurgeKeyspaceCommand(&KeyspaceInfo{ID: fuzzOpen, DeletedAtUnixMillis: 9})},
+		{
+			NewSoftDeletePlacementCommand(7, &KeyspaceInfo{ID: fuzzOpen, DeletedAtUnixMillis: 9}),
+			NewPlaceKeyspaceCommand(8, &KeyspaceInfo{ID: fuzzOpen, Name: "again"}),
+		},
+		{
+			NewSoftDeleteKeyspaceCommand(fuzzOpen, 7, time.UnixMilli(9)),
+			NewPurgeKeyspaceCommand(&KeyspaceInfo{ID: fuzzOpen, DeletedAtUnixMillis: 9}),
+		},
 	} {
 		f.Add(uint8(pair[0].Kind), pair[0].Body, uint8(pair[1].Kind), pair[1].Body)
 	}

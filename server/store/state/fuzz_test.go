@@ -132,7 +132,9 @@ func FuzzApply(f *testing.F) {
 		cmds := []Command{fuzzCommand(kind1, body1), fuzzCommand(kind2, body2)}
 		one, two := fuzzMachine(t), fuzzMachine(t)
 		index, term := one.AppliedIndexAndTerm()
-		out, err := one.applyAll([]Entry{{Index: index + 1, Term: term, Commands: cmds[:1]}, {Index: index + 2, Term: term, Commands: cmds[1:]}})
+		out, err := one.applyAll([]Entry{
+			{Index: index + 1, Term: term, Commands: cmds[:1]}, {Index: index + 2, Term: term, Commands: cmds[1:]},
+		})
 		if err != nil {
 			if !errors.Is(err, ErrUnknownCommand) || one.fatalErr != nil {
 				t.Fatalf("%d %q: %v", kind1, body1, err)

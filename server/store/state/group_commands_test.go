@@ -23,7 +23,8 @@ func TestAddGroup(t *testing.T) {
 			m.must(NewAddGroupCommand(2))
 			m.must(NewAddGroupCommand(3))
 			m.must(NewCreateKeyspaceInGroupCommand(2, "there", KeyspaceSettings{QuotaBytes: 5}, true))
-			if r := m.runAll(NewCreateKeyspaceInGroupCommand(4, "nowhere", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrGroupNotFound) {
+			if r := m.runAll(NewCreateKeyspaceInGroupCommand(4, "nowhere", KeyspaceSettings{}, false)).
+				EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrGroupNotFound) {
 				t.Errorf("a keyspace in a group that is missing: %v", r.Err)
 			}
 			check := func(m *testMachine) {
@@ -107,7 +108,8 @@ func TestPlacement(t *testing.T) {
 			}
 			m.must(NewRemovePlacementCommand(20, one.ID))
 			for range 2 {
-				if r := m.runAll(NewPlaceKeyspaceCommand(19, one)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrStalePlacement) || m.KeyspaceByID(one.ID) != nil {
+				if r := m.runAll(NewPlaceKeyspaceCommand(19, one)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err,
+					ErrStalePlacement) || m.KeyspaceByID(one.ID) != nil {
 					t.Errorf("a keyspace that was taken away came back: %v", r.Err)
 				}
 				m.must(NewPlaceKeyspaceCommand(20, &KeyspaceInfo{ID: one.ID + 1, Name: "two"}))

@@ -79,8 +79,10 @@ func (m *testMachine) applyAll(entries []Entry) (ApplyResult, error) {
 	for n := len(all.EntryResults); n < len(entries) && err == nil; n = len(all.EntryResults) {
 		var out ApplyResult
 		out, err = m.Apply(entries[n:])
-		all.EntryResults, all.DefaultKeyspaceEvents, all.DefaultKeyspaceRev = append(all.EntryResults, out.EntryResults...), append(all.DefaultKeyspaceEvents, out.DefaultKeyspaceEvents...), out.DefaultKeyspaceRev
-		all.EventsByKeyspace, all.DeletedKeyspaces = append(all.EventsByKeyspace, out.EventsByKeyspace...), append(all.DeletedKeyspaces, out.DeletedKeyspaces...)
+		all.EntryResults, all.DefaultKeyspaceEvents, all.DefaultKeyspaceRev = append(all.EntryResults,
+			out.EntryResults...), append(all.DefaultKeyspaceEvents, out.DefaultKeyspaceEvents...), out.DefaultKeyspaceRev
+		all.EventsByKeyspace, all.DeletedKeyspaces =
+			append(all.EventsByKeyspace, out.EventsByKeyspace...), append(all.DeletedKeyspaces, out.DeletedKeyspaces...)
 	}
 	return all, err
 }

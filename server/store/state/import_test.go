@@ -40,7 +40,10 @@ func leasedRows(t testing.TB, first, n, leases int) (f ImportChunk) {
 	t.Helper()
 	for i := first; i < first+n; i++ {
 		rev, key := int64(i+2), i/3
-		kv := &mvccpb.KeyValue{Key: fmt.Append(nil, key), CreateRevision: int64(key*3 + 2), ModRevision: rev, Version: int64(i%3 + 1), Lease: int64((key+i%3)%leases + 1)}
+		kv := &mvccpb.KeyValue{
+			Key: fmt.Append(nil, key), CreateRevision: int64(key*3 + 2), ModRevision: rev, Version: int64(i%3 + 1),
+			Lease: int64((key+i%3)%leases + 1),
+		}
 		name := binary.BigEndian.AppendUint64(append(binary.BigEndian.AppendUint64(nil, uint64(rev)), '_'), 0)
 		if i%3 == 2 {
 			switch key % 3 {

@@ -170,7 +170,9 @@ func (k *Keyspace) IsDeleted() bool { return k.isDeleted.Load() }
 // NewDeletedKeyspaceStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
 // It has the same users and no leases, and reads of its keys fail.
 func (k *Keyspace) NewDeletedKeyspaceStub() *Keyspace {
-	r := &Keyspace{groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, leases: lease.NewEmptyRegistry(k.keyPrefix), tokens: k.tokens}
+	r := &Keyspace{
+		groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, leases: lease.NewEmptyRegistry(k.keyPrefix), tokens: k.tokens,
+	}
 	r.kv.Store(k.KV().RetiredCopy())
 	r.metadata.Store(k.metadata.Load())
 	r.catalogEntry.Store(k.Info())

@@ -21,7 +21,9 @@ func NewCreateKeyspaceCommand(name string, s KeyspaceSettings, importing bool) C
 // NewCreateKeyspaceInGroupCommand is like NewCreateKeyspaceCommand for a keyspace in another Raft group. The
 // caller must then propose NewPlaceKeyspaceCommand to that group.
 func NewCreateKeyspaceInGroupCommand(g GroupID, name string, s KeyspaceSettings, importing bool) Command {
-	return Command{Kind: KindKeyspaceCreate, Body: appendKeyspaceInfo(nil, &KeyspaceInfo{Name: name, Settings: s, Importing: importing, Group: g})}
+	return Command{
+		Kind: KindKeyspaceCreate, Body: appendKeyspaceInfo(nil, &KeyspaceInfo{Name: name, Settings: s, Importing: importing, Group: g}),
+	}
 }
 
 // NewDeleteKeyspaceCommand returns the command that deletes a keyspace. Its rows are purged in the background.

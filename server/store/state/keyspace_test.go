@@ -34,7 +34,8 @@ func (g *generator) anyCommand(t *testing.T, term uint64) Command {
 		return NewCreateKeyspaceCommand(name, KeyspaceSettings{QuotaBytes: int64(n)}, g.chance(40))
 	case n < 96 && g.chance(50):
 		watchers := int64(n)
-		return NewChangeSettingsCommand(name, SettingsChange{MaxWatchers: &watchers, HistoryRetentionSeconds: &watchers, ClientCA: []byte("ca")})
+		return NewChangeSettingsCommand(name,
+			SettingsChange{MaxWatchers: &watchers, HistoryRetentionSeconds: &watchers, ClientCA: []byte("ca")})
 	case n < 96:
 		return NewSetSettingsCommand(name, KeyspaceSettings{MaxWatchers: int64(n), ClientCA: []byte("ca")})
 	case n < 97:
@@ -85,7 +86,8 @@ func (m *testMachine) describeKeyspaces() string {
 			if err := errors.Join(err, err2); err != nil {
 				m.t.Fatal(err)
 			}
-			fmt.Fprintf(&s, " %x %x %d %d %v %v %d", hash, hashKV, k.KV().Rev(), k.KV().CompactRev(), k.Leases().ListIDs(), k.Alarms(), k.Size().UsedBytes)
+			fmt.Fprintf(&s, " %x %x %d %d %v %v %d", hash, hashKV, k.KV().Rev(), k.KV().CompactRev(),
+				k.Leases().ListIDs(), k.Alarms(), k.Size().UsedBytes)
 		}
 		s.WriteString("\n")
 	}
@@ -225,7 +227,8 @@ func TestImportedKeyspace(t *testing.T) {
 				t.Fatal(err)
 			}
 			m = openMachine(t, opener, dir)
-			if r := m.runAll(NewImportRowsCommand(id, importChunk(t, id, 1, 2))).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrMalformedCommand) {
+			if r := m.runAll(NewImportRowsCommand(id, importChunk(t, id, 1, 2))).EntryResults[0].CommandResults[0]; !errors.Is(r.Err,
+				ErrMalformedCommand) {
 				t.Errorf("it takes a revision again: %v", r.Err)
 			}
 			m.must(NewImportRowsCommand(id, importChunk(t, id, 2, 2)))
@@ -237,7 +240,8 @@ func TestImportedKeyspace(t *testing.T) {
 			if r := m.runIn(id, KindPut, put("a", "x")); r.Err != nil || k.KV().Rev() != 6 {
 				t.Errorf("a put: %v, revision %d", r.Err, k.KV().Rev())
 			}
-			if r := m.runAll(NewImportRowsCommand(id, ImportChunk{})).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
+			if r := m.runAll(NewImportRowsCommand(id, ImportChunk{})).EntryResults[0].CommandResults[0]; !errors.Is(r.Err,
+				ErrKeyspaceExists) {
 				t.Errorf("an open keyspace can be filled: %v", r.Err)
 			}
 		})

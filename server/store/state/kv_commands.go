@@ -34,7 +34,8 @@ func (c *writeTxn) finish() {
 		u.commandCreatedRevision = c.hasChanges
 	}
 	if c.hasChanges {
-		c.events = append(c.events, RevisionEvents{Rev: rev, Events: evs, PrevValuesOmitted: !prevs, LargeDeletes: c.kvWriter.LargeDeletes()})
+		c.events = append(c.events,
+			RevisionEvents{Rev: rev, Events: evs, PrevValuesOmitted: !prevs, LargeDeletes: c.kvWriter.LargeDeletes()})
 	}
 }
 

@@ -157,7 +157,8 @@ func checkStoredFeatureLevel(r engine.Reader, prefix engine.KeyPrefix) error {
 	d := decoder{remaining: v}
 	d.expectVersion(rowFormatVersion)
 	if l := FeatureLevel(d.readUint32()); d.err == nil && l > MaxSupportedFeatureLevel {
-		return fmt.Errorf("%w (the cluster is at feature level %d, this version supports up to %d)", ErrUnsupportedFeatureLevel, l, MaxSupportedFeatureLevel)
+		return fmt.Errorf("%w (the cluster is at feature level %d, this version supports up to %d)",
+			ErrUnsupportedFeatureLevel, l, MaxSupportedFeatureLevel)
 	}
 	return nil // a malformed row is reported later, by loadState
 }

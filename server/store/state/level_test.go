@@ -41,7 +41,9 @@ func TestLevel(t *testing.T) {
 	if m.FeatureLevel() != MaxSupportedFeatureLevel {
 		t.Errorf("level %d after a restart", m.FeatureLevel())
 	}
-	if _, err := m.Apply([]Entry{m.entry(NewRaiseFeatureLevelCommand(MaxSupportedFeatureLevel+1, []uint64{10, 20, 30}))}); !errors.Is(err, ErrUnknownCommand) {
+	if _, err := m.Apply([]Entry{
+		m.entry(NewRaiseFeatureLevelCommand(MaxSupportedFeatureLevel+1, []uint64{10, 20, 30})),
+	}); !errors.Is(err, ErrUnknownCommand) {
 		t.Errorf("a level that nobody knows: %v", err)
 	}
 }
@@ -67,7 +69,9 @@ func TestReplacePermission(t *testing.T) {
 	m := newMachine(t)
 	m.do(KindRoleAdd, &pb.AuthRoleAddRequest{Name: "r"})
 	grant := func(k CommandKind, end string, p authpb.Permission_Type) {
-		m.do(k, &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: &authpb.Permission{Key: []byte("a"), RangeEnd: []byte(end), PermType: p}})
+		m.do(k, &pb.AuthRoleGrantPermissionRequest{
+			Name: "r", Perm: &authpb.Permission{Key: []byte("a"), RangeEnd: []byte(end), PermType: p},
+		})
 	}
 	grant(KindRoleGrantPermission, "b", authpb.READWRITE)
 	grant(KindRoleGrantPermission, "c", authpb.READWRITE)

@@ -144,7 +144,8 @@ func Open(o Options) (*Machine, error) {
 
 // openCatalog opens the non-default keyspaces.
 func (m *Machine) openCatalog(rows *catalogRows) error {
-	m.keyspacesByID, m.importersByKeyspace, m.catalog.keyspacesByName = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*keyspaceImporter{}, map[string]*Keyspace{}
+	m.keyspacesByID, m.importersByKeyspace, m.catalog.keyspacesByName =
+		map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*keyspaceImporter{}, map[string]*Keyspace{}
 	m.catalog.keyspacesByID, m.catalog.keyspacesByOriginalID = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*Keyspace{}
 	m.softDeletedByID = map[KeyspaceID]*Keyspace{}
 	m.lastKeyspaceID, m.keyspaceIDsToPurge, m.catalog.deletedByName = rows.lastKeyspaceID, rows.keyspaceIDsToPurge, rows.deletedByName

@@ -233,7 +233,8 @@ func TestRowFormats(t *testing.T) {
 		t.Errorf("applied with a revision: %v", err)
 	}
 	rev["applied"] = rev["applied"][:24] + "\x02"
-	if _, err := openWithRows(t, rev); !errors.Is(err, engine.ErrCorrupt) || !strings.Contains(err.Error(), "the stored rows end at revision 1") {
+	if _, err := openWithRows(t, rev); !errors.Is(err, engine.ErrCorrupt) ||
+		!strings.Contains(err.Error(), "the stored rows end at revision 1") {
 		t.Errorf("a state at revision 2 without its rows: %v", err)
 	}
 	for _, name := range []string{"", "member/\x05", "unheard of", "appliedx"} {

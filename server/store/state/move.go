@@ -136,7 +136,9 @@ func (a *applier) checkReplaceable(source *Keyspace) error {
 // addReplacementKeyspace creates the target keyspace of a move or restore, which will replace source.
 func (a *applier) addReplacementKeyspace(source *Keyspace, in GroupID) (proto.Message, error) {
 	from := source.Info()
-	if err := a.addKeyspace(&KeyspaceInfo{Name: from.Name, Settings: from.Settings, Importing: true, Group: in, ReplacesID: source.id}); err != nil {
+	if err := a.addKeyspace(&KeyspaceInfo{
+		Name: from.Name, Settings: from.Settings, Importing: true, Group: in, ReplacesID: source.id,
+	}); err != nil {
 		return nil, err
 	}
 	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
@@ -281,7 +283,8 @@ func (k *Keyspace) CopyMetadataRows(target KeyspaceID, chunkBytes int, put func(
 		if string(key) == appliedKey || mvcc.IsCompactionStateKey(key[len(prefix):]) {
 			return true, nil
 		}
-		return true, p.addRow(&p.chunk.MetadataRows, mvcc.Row{Key: keyspaceRowPrefix(k.group, target).NewKey(key[len(prefix):]), Value: value})
+		return true, p.addRow(&p.chunk.MetadataRows,
+			mvcc.Row{Key: keyspaceRowPrefix(k.group, target).NewKey(key[len(prefix):]), Value: value})
 	})
 	if err != nil {
 		return fmt.Errorf("copy leases and users: %w", err)

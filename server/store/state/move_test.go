@@ -74,7 +74,8 @@ func (m *mover) copyAll() {
 // clientView returns what clients can read from a keyspace at all revisions.
 func clientView(t *testing.T, k *Keyspace) string {
 	t.Helper()
-	out := fmt.Sprintf("revision %d, compacted %d, %d leases, %v, users %v\n", k.KV().Rev(), k.KV().CompactRev(), k.Leases().Len(), k.Alarms(), k.Auth().UserNames())
+	out := fmt.Sprintf("revision %d, compacted %d, %d leases, %v, users %v\n", k.KV().Rev(), k.KV().CompactRev(),
+		k.Leases().Len(), k.Alarms(), k.Auth().UserNames())
 	for rev := max(k.KV().CompactRev(), 1); rev <= k.KV().Rev(); rev++ {
 		r, err := k.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev})
 		if err != nil {
@@ -148,7 +149,8 @@ func TestMoveKeyspace(t *testing.T) {
 			check := func(group GroupID, id KeyspaceID) {
 				t.Helper()
 				i := home.KeyspaceByName("one").Info()
-				if i.ID != id || i.Group != group || i.OriginalID != first.ID() || i.RaftTermOffset != 7 || i.Settings.QuotaBytes != 9 || i.Importing || i.ReplacesID != 0 {
+				if i.ID != id || i.Group != group || i.OriginalID != first.ID() || i.RaftTermOffset != 7 ||
+					i.Settings.QuotaBytes != 9 || i.Importing || i.ReplacesID != 0 {
 					t.Errorf("the catalogue says %+v", i)
 				}
 				if home.KeyspaceByOriginalID(first.ID()) != home.KeyspaceByName("one") || home.KeyspaceByName("one").ID() != id {

@@ -67,7 +67,8 @@ func (a *applier) placeKeyspace(body []byte) (proto.Message, error) {
 		return nil, err
 	}
 	switch {
-	case a.machine.group == FirstGroup || i.ID < KeyspaceID(engine.FirstKeyspacePrefix) || i.ID >= KeyspaceID(engine.UnreplicatedRowsPrefix):
+	case a.machine.group == FirstGroup || i.ID < KeyspaceID(engine.FirstKeyspacePrefix) ||
+		i.ID >= KeyspaceID(engine.UnreplicatedRowsPrefix):
 		return nil, ErrMalformedCommand
 	case a.machine.keyspacesByID[i.ID] != nil:
 		return &pb.StatusResponse{Header: a.newResponseHeader()}, nil

@@ -39,13 +39,16 @@ type RangeResponseBuffer struct {
 // needs no sorting or filtering, the stored protobuf bytes of the key-value pairs are put into the message's
 // unknown fields instead of Kvs. That avoids decoding and re-encoding them, and is identical on the wire. A
 // large response continues in the buffers returned as more, which the caller must send after the message.
-func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m *RangeResponseBuffer) (resp *pb.RangeResponse, more [][]byte, err error) {
+func (k *Keyspace) RangeEncoded(
+	r *pb.RangeRequest, reserve ReserveBytesFunc, m *RangeResponseBuffer,
+) (resp *pb.RangeResponse, more [][]byte, err error) {
 	if !txn.ReturnsKVsAsStored(r) {
 		resp, err = txn.Range(latestRevisionReader{kv: k.KV(), reserveBytes: reserve, nonBlockingMaxBytes: m.NonBlockingMaxBytes}, r)
 		return resp, nil, err
 	}
 	res, err := k.KV().Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
-		Rev: r.Revision, Limit: r.Limit, ProtobufFieldTag: rangeResponseKVsTag, EncodeBuffer: m.encodedKV[:0], NonBlockingMaxBytes: m.NonBlockingMaxBytes, ReserveBytes: reserve,
+		Rev: r.Revision, Limit: r.Limit, ProtobufFieldTag: rangeResponseKVsTag, EncodeBuffer: m.encodedKV[:0],
+		NonBlockingMaxBytes: m.NonBlockingMaxBytes, ReserveBytes: reserve,
 	})
 	if err != nil {
 		return nil, nil, err

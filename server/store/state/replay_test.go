@@ -54,7 +54,9 @@ func (g *generator) command(t *testing.T, term uint64) Command {
 		g.compacted = g.rev / 2
 		return command(t, KindCompact, &pb.CompactionRequest{Revision: g.compacted})
 	case n < 78:
-		return NewLeaseCheckpointCommand(term-uint64(g.rng.Intn(2)), []lease.Checkpoint{{ID: lease.ID(g.lease()), RemainingTTLSeconds: g.rng.Int63n(4)}, {ID: lease.ID(g.lease()), RemainingTTLSeconds: 1}})
+		return NewLeaseCheckpointCommand(term-uint64(g.rng.Intn(2)), []lease.Checkpoint{
+			{ID: lease.ID(g.lease()), RemainingTTLSeconds: g.rng.Int63n(4)}, {ID: lease.ID(g.lease()), RemainingTTLSeconds: 1},
+		})
 	case n < 86:
 		return command(t, KindLeaseGrant, g.grant())
 	case n < 89:

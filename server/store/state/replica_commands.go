@@ -54,7 +54,9 @@ func NewReplicaFinishLoadCommand(session uint64) Command {
 
 // NewReplicaAuthCommand returns the command that replaces all users and roles. The body has the auth revision (8
 // bytes), the enabled flag (1 byte), and the lists of the marshaled users and roles.
-func NewReplicaAuthCommand(session uint64, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) (c Command, err error) {
+func NewReplicaAuthCommand(
+	session uint64, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role,
+) (c Command, err error) {
 	c = newReplicaCommand(KindReplicaAuth, session, int64(revision))
 	if c.Body = append(c.Body, 0); enabled {
 		c.Body[len(c.Body)-1] = 1

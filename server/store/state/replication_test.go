@@ -26,10 +26,13 @@ func TestReplicaCommandFormats(t *testing.T) {
 	for want, c := range map[string]Command{
 		z + "\x01\xff\xff\xff\xff\xff\xff\xff\xff\x01" + z + "\x02" + z + "\x03\x01\x02\x08\x01\x01" + z + "\x04": changes,
 		z + "\x01" + z + "\x02\x01\x01\x03\x0a\x01u\x00":                                                          users,
-		z + "\x01" + z + "\x02" + z + "\x03" + z + "\x04":                                                         NewReplicaDiscardCommand(1, 2, 3, 4),
+		z + "\x01" + z + "\x02" + z + "\x03" + z +
+			"\x04": NewReplicaDiscardCommand(1, 2, 3, 4),
 		z + "\x01\x01\x01k\x01v": NewReplicaRowsCommand(1, []mvcc.Row{{Key: []byte("k"), Value: []byte("v")}}),
 		z + "\x01":               NewReplicaFinishLoadCommand(1),
-		z + "\x05" + `{"version":1,"phase":"Following","source":{"endpoints":["e"],"clusterID":3},"session":2}`: NewSetReplicationCommand(following, 5),
+		z + "\x05" +
+			`{"version":1,"phase":"Following","source":{"endpoints":["e"],"clusterID":3},"session":2}`: NewSetReplicationCommand(
+			following, 5),
 	} {
 		if string(c.Body) != want {
 			t.Errorf("command %d is\n%q, want\n%q", c.Kind, c.Body, want)
@@ -64,7 +67,9 @@ func TestReplicaLoadSurvivesRestarts(t *testing.T) {
 			if old, err := m.KV().Range([]byte("old"), nil, mvcc.RangeOptions{}); err != nil || old.Count != 0 || m.KV().Rev() != 100 {
 				t.Errorf("revision %d, old keys %v, %v", m.KV().Rev(), old, err)
 			}
-			for want, c := range map[error]Command{ErrReplica: command(t, KindPut, put("a", "v")), ErrStaleReplication: NewReplicaDiscardCommand(2, 0, 9, -1)} {
+			for want, c := range map[error]Command{
+				ErrReplica: command(t, KindPut, put("a", "v")), ErrStaleReplication: NewReplicaDiscardCommand(2, 0, 9, -1),
+			} {
 				if err := m.runAll(c).EntryResults[0].CommandResults[0].Err; !errors.Is(err, want) {
 					t.Errorf("command %d returned %v, want %v", c.Kind, err, want)
 				}

@@ -47,7 +47,8 @@ func TestRestoreKeyspace(t *testing.T) {
 			check := func() {
 				t.Helper()
 				k := m.KeyspaceByName("one")
-				if k.ID() != target.ID() || !k.IsServable() || k.Info().Settings.QuotaBytes != 9 || m.KeyspaceByOriginalID(source.ID()) != k || m.IsRestoreTarget(k) {
+				if k.ID() != target.ID() || !k.IsServable() || k.Info().Settings.QuotaBytes != 9 ||
+					m.KeyspaceByOriginalID(source.ID()) != k || m.IsRestoreTarget(k) {
 					t.Fatalf("the catalogue says %+v", k.Info())
 				}
 				if k.KV().Rev() <= known+1 || k.KV().CompactRev() <= known+1 {
@@ -92,7 +93,8 @@ func TestFormerRevisions(t *testing.T) {
 			m.must(NewCreateKeyspaceCommand("lasting", KeyspaceSettings{}, false))
 			discard("one", 7)
 			discard("two", 8)
-			if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrNameUsedByDeletedKeyspace) {
+			if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(
+				r.Err, ErrNameUsedByDeletedKeyspace) {
 				t.Errorf("a keyspace that begins at revision 1 gets the name of a deleted one: %v", r.Err)
 			}
 			discard("one", 5)
@@ -109,11 +111,14 @@ func TestFormerRevisions(t *testing.T) {
 				}
 			}
 			for i := range maxDeletedKeyspaceNames - 2 {
-				m.catalog.deletedByName = m.catalog.deletedByName.withRecord(deletedKeyspaceRecord{id: KeyspaceID(1e6 + i), name: fmt.Sprint(i), lastRev: 1, deletionRaftIndex: 1e6})
+				m.catalog.deletedByName = m.catalog.deletedByName.withRecord(deletedKeyspaceRecord{
+					id: KeyspaceID(1e6 + i), name: fmt.Sprint(i), lastRev: 1, deletionRaftIndex: 1e6,
+				})
 			}
 			// This keyspace has the lowest ID.
 			m.must(NewDeleteKeyspaceAtRevCommand(m.KeyspaceByName("lasting").ID(), 9))
-			if m.LastRevOfDeletedKeyspace("two") != 0 || m.LastRevOfDeletedKeyspace("one") != 5 || m.LastRevOfDeletedKeyspace("lasting") != 9 {
+			if m.LastRevOfDeletedKeyspace("two") != 0 || m.LastRevOfDeletedKeyspace("one") != 5 ||
+				m.LastRevOfDeletedKeyspace("lasting") != 9 {
 				t.Error("beyond the limit, another name was forgotten than the one deleted first")
 			}
 		})

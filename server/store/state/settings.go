@@ -58,7 +58,10 @@ func (c SettingsChange) ApplyTo(s KeyspaceSettings) KeyspaceSettings {
 	for _, n := range []struct {
 		from *int64
 		to   *int64
-	}{{c.QuotaBytes, &s.QuotaBytes}, {c.RequestsPerSecond, &s.RequestsPerSecond}, {c.MaxWatchers, &s.MaxWatchers}, {c.HistoryRetentionSeconds, &s.HistoryRetentionSeconds}} {
+	}{
+		{c.QuotaBytes, &s.QuotaBytes}, {c.RequestsPerSecond, &s.RequestsPerSecond}, {c.MaxWatchers, &s.MaxWatchers},
+		{c.HistoryRetentionSeconds, &s.HistoryRetentionSeconds},
+	} {
 		if n.from != nil {
 			*n.to = *n.from
 		}

@@ -13,7 +13,8 @@ func TestChangeKeyspace(t *testing.T) {
 			dir := t.TempDir()
 			m := openMachine(t, opener, dir)
 			m.bootstrap()
-			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{MaxWatchers: 9, HistoryRetentionSeconds: 7, ClientCA: []byte("ca")}, false))
+			m.must(NewCreateKeyspaceCommand("one",
+				KeyspaceSettings{MaxWatchers: 9, HistoryRetentionSeconds: 7, ClientCA: []byte("ca")}, false))
 			quota, rate, history := int64(-1), int64(0), int64(60)
 			m.runAll(
 				NewChangeSettingsCommand("one", SettingsChange{QuotaBytes: &quota}),
@@ -21,10 +22,12 @@ func TestChangeKeyspace(t *testing.T) {
 				NewChangeSettingsCommand("one", SettingsChange{}),
 				NewChangeSettingsCommand("one", SettingsChange{RequestsPerSecond: &rate, ClientCA: []byte{}}),
 			)
-			if r := m.runAll(NewChangeSettingsCommand("two", SettingsChange{})).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceNotFound) {
+			if r := m.runAll(NewChangeSettingsCommand("two", SettingsChange{})).EntryResults[0].CommandResults[0]; !errors.Is(r.Err,
+				ErrKeyspaceNotFound) {
 				t.Errorf("a keyspace that is not there: %v", r.Err)
 			}
-			if r := m.runAll(Command{Kind: KindKeyspaceChangeSettings, Body: []byte("\x03one\x20")}).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrMalformedCommand) {
+			if r := m.runAll(Command{Kind: KindKeyspaceChangeSettings, Body: []byte("\x03one\x20")}).
+				EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrMalformedCommand) {
 				t.Errorf("an unknown setting: %v", r.Err)
 			}
 			check := func() {

@@ -60,10 +60,12 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	}
 	c := &s.cluster
 	return &Snapshot{
-		Snapshot: view, Prefix: k.keyPrefix, Index: s.appliedIndex, Term: s.appliedTerm, ConfState: c.confState(), IsLoading: s.replication.Phase == PhaseLoading,
+		Snapshot: view, Prefix: k.keyPrefix, Index: s.appliedIndex, Term: s.appliedTerm, ConfState: c.confState(),
+		IsLoading: s.replication.Phase == PhaseLoading,
 		Cluster: ClusterMetadata{
-			ID: c.id, Version: c.version, DowngradeTargetVersion: c.downgradeTargetVersion, Members: c.members, RemovedMemberIDs: c.removedMemberIDs,
-			Alarms: s.alarms.listByType(pb.AlarmType_NONE),
+			ID: c.id, Version: c.version, DowngradeTargetVersion: c.downgradeTargetVersion, Members: c.members,
+			RemovedMemberIDs: c.removedMemberIDs,
+			Alarms:           s.alarms.listByType(pb.AlarmType_NONE),
 		},
 	}, nil
 }

@@ -54,7 +54,8 @@ func TestUndeleteKeyspace(t *testing.T) {
 			before := clientView(t, k)
 			for i, as := range []string{"one", "other"} {
 				m.must(NewSoftDeleteKeyspaceCommand(id, k.KV().Rev(), deletedAt))
-				if m.KeyspaceByName(k.Info().Name) != nil || m.KeyspaceByID(id) != nil || m.KeyspaceByOriginalID(id) != nil || !k.IsDeleted() || m.IsPermanentlyDeleted(id) {
+				if m.KeyspaceByName(k.Info().Name) != nil || m.KeyspaceByID(id) != nil ||
+					m.KeyspaceByOriginalID(id) != nil || !k.IsDeleted() || m.IsPermanentlyDeleted(id) {
 					t.Error("readers find it, or it cannot come back")
 				}
 				if at, _ := m.AppliedIndexAndTerm(); m.SoftDeletedKeyspaceByID(id).SoftDeleteIndex() != at {
@@ -75,11 +76,13 @@ func TestUndeleteKeyspace(t *testing.T) {
 					}
 					m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 				}
-				if all := m.SoftDeletedKeyspaces(); len(all) != 1 || all[0].ID() != id || all[0].Info().DeletedAtUnixMillis != deletedAt.UnixMilli() {
+				if all := m.SoftDeletedKeyspaces(); len(all) != 1 || all[0].ID() != id ||
+					all[0].Info().DeletedAtUnixMillis != deletedAt.UnixMilli() {
 					t.Fatalf("retired: %v", all)
 				}
 				m.must(NewUndeleteKeyspaceCommand(id, as))
-				if k = m.KeyspaceByName(as); k == nil || k.ID() != id || k.IsDeleted() || k.Info().Settings.MaxWatchers != 5 || len(m.SoftDeletedKeyspaces()) != 0 {
+				if k = m.KeyspaceByName(as); k == nil || k.ID() != id || k.IsDeleted() ||
+					k.Info().Settings.MaxWatchers != 5 || len(m.SoftDeletedKeyspaces()) != 0 {
 					t.Fatalf("it comes back as %+v", k)
 				}
 				if now := clientView(t, k); now != before {

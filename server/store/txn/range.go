@@ -55,7 +55,8 @@ func cloneKVs(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 // ReturnsKVsAsStored reports whether the response to r holds the key-value pairs exactly as they are stored:
 // complete, unfiltered and in ascending key order.
 func ReturnsKVsAsStored(r *pb.RangeRequest) bool {
-	return !r.CountOnly && !r.KeysOnly && !hasRevisionFilter(r) && r.SortTarget == pb.RangeRequest_KEY && canLimitInKeyOrder(r.SortTarget, r.SortOrder)
+	return !r.CountOnly && !r.KeysOnly && !hasRevisionFilter(r) && r.SortTarget == pb.RangeRequest_KEY &&
+		canLimitInKeyOrder(r.SortTarget, r.SortOrder)
 }
 
 // ReadsKeysOnly reports whether a request can be served without reading values. Sorting by value needs them

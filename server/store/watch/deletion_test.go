@@ -16,7 +16,9 @@ type deletingStore struct {
 	refusals atomic.Int32
 }
 
-func (u *deletingStore) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(int64, []*mvccpb.Event) error) (int64, error) {
+func (u *deletingStore) History(
+	from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(int64, []*mvccpb.Event) error,
+) (int64, error) {
 	if u.refusals.Add(-1) >= 0 {
 		return from, mvcc.ErrDeletePending
 	}
@@ -47,7 +49,10 @@ func TestLargeDeleteIsReplayed(t *testing.T) {
 			client.want("0@1 created")
 
 			before, large := st.write(put("b", "1"), put("c", "1")), st.write(del("b"), del("c"), put("d", "1"))
-			large = state.RevisionEvents{Rev: large.Rev, Events: large.Events[2:], LargeDeletes: []mvcc.LargeDelete{{FromKey: []byte("b"), ToKey: []byte("d"), KeyCount: 2}}}
+			large = state.RevisionEvents{
+				Rev: large.Rev, Events: large.Events[2:],
+				LargeDeletes: []mvcc.LargeDelete{{FromKey: []byte("b"), ToKey: []byte("d"), KeyCount: 2}},
+			}
 			publish(h, before, large, st.write(put("b", "2")))
 			client.want(c.want)
 			if replayed := st.refusals.Load() < 3; replayed == (string(c.r.Key) == "d" || c.r.NoDelete) {

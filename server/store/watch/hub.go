@@ -30,7 +30,9 @@ type HistorySource interface {
 	// has more than largeBytes of matching events, History may return mvcc.ErrRevisionTooLarge, with that
 	// revision as next. It returns mvcc.ErrDeletePending while the tombstones of a large range delete are
 	// still being written; the caller should retry later.
-	History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error)
+	History(
+		from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error,
+	) (next int64, err error)
 }
 
 // Options holds a hub's limits. A zero field selects the default.
@@ -238,7 +240,8 @@ func (h *Hub) countRevisionsForNextBatch(revs []state.RevisionEvents) int {
 	for i, r := range revs {
 		events += len(r.Events)
 		size += eventsSizeBytes(r.Events)
-		if i > 0 && (events > h.opts.MaxOutboxEvents/minBatchesPerOutbox || size > min(maxCoalescedResponseBytes, h.opts.MaxOutboxBytes/minBatchesPerOutbox)) {
+		if i > 0 && (events > h.opts.MaxOutboxEvents/minBatchesPerOutbox ||
+			size > min(maxCoalescedResponseBytes, h.opts.MaxOutboxBytes/minBatchesPerOutbox)) {
 			return i
 		}
 	}

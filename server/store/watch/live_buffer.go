@@ -28,7 +28,8 @@ func (h *Hub) tryBufferLiveEvents(w *watcher, evs *SharedEvents) bool {
 		return true
 	}
 	s := w.stream
-	if s.liveBufferEventCount+len(evs.List) > h.opts.MaxOutboxEvents || s.liveBufferBytes+evs.memoryUsageBytes > h.opts.MaxOutboxBytes || h.isOverOutboxBudget() {
+	if s.liveBufferEventCount+len(evs.List) > h.opts.MaxOutboxEvents ||
+		s.liveBufferBytes+evs.memoryUsageBytes > h.opts.MaxOutboxBytes || h.isOverOutboxBudget() {
 		return false
 	}
 	evs.memoryRefCount.retain()

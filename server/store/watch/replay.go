@@ -96,7 +96,8 @@ func (s *Stream) planNextReplayStep() *replayStep {
 		case w.state != stateUnsynced:
 		case h.hasCaughtUp(w):
 			h.markSynced(w)
-		case len(group) == 0 || w.isSingleKey == group[0].isSingleKey && w.nextRev >= group[0].nextRev && w.nextRev <= group[0].nextRev+maxRevisionGapForSharedReplay:
+		case len(group) == 0 || w.isSingleKey == group[0].isSingleKey && w.nextRev >= group[0].nextRev &&
+			w.nextRev <= group[0].nextRev+maxRevisionGapForSharedReplay:
 			if w.liveBuffer == nil && h.publishedRev-w.nextRev <= replayThrottleThresholdRevisions {
 				h.startBufferingLiveEvents(w)
 			}
@@ -113,7 +114,10 @@ func (s *Stream) planNextReplayStep() *replayStep {
 	if len(group) == 0 {
 		return nil
 	}
-	return &replayStep{watchers: group, historySource: h.historySource, fromRev: group[0].nextRev, toRev: h.publishedRev, unsyncedWatcherCount: h.stats.UnsyncedWatcherCount}
+	return &replayStep{
+		watchers: group, historySource: h.historySource, fromRev: group[0].nextRev, toRev: h.publishedRev,
+		unsyncedWatcherCount: h.stats.UnsyncedWatcherCount,
+	}
 }
 
 // runReplayStep performs a history read, after waiting until fewer than Options.MaxHistoryReaders streams are

@@ -88,7 +88,9 @@ func (s *store) setCompact(rev int64) {
 	s.compact = rev
 }
 
-func (s *store) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(int64, []*mvccpb.Event) error) (int64, error) {
+func (s *store) History(
+	from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(int64, []*mvccpb.Event) error,
+) (int64, error) {
 	if s.reads != nil {
 		s.reads <- struct{}{}
 	}

@@ -278,7 +278,9 @@ func (s *Stream) RejectCreateRequest(ctx context.Context, reason error) error {
 	if !s.isOpen() {
 		return ErrClosed
 	}
-	s.enqueueControlResponse(outboxItem{kind: createResponseItem, watchID: InvalidWatchID, rev: max(h.publishedRev, h.historySource.Rev()), createErr: reason})
+	s.enqueueControlResponse(outboxItem{
+		kind: createResponseItem, watchID: InvalidWatchID, rev: max(h.publishedRev, h.historySource.Rev()), createErr: reason,
+	})
 	return nil
 }
 

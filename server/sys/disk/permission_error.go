@@ -33,7 +33,9 @@ func ExplainPermissionError(err error) error {
 	if info.IsDir() {
 		action = "use that directory"
 	}
-	return fmt.Errorf("%w; %s has mode %04o and belongs to %s, but this process runs as user %d with the groups %v: let that user %s (chown %d, or chmod)",
+	return fmt.Errorf(
+		"%w; %s has mode %04o and belongs to %s, but this process runs as user %d with the groups %v: "+
+			"let that user %s (chown %d, or chmod)",
 		err, path, info.Mode().Perm(), ownerOf(info), user, groups, action, user)
 }
 

@@ -23,9 +23,21 @@ func TestExplainPermissionError(t *testing.T) {
 		err  error
 		want []string // the expected parts of the message; nil if the error must be returned unchanged
 	}{
-		{"file", fmt.Errorf("restore: %w", denied(file)), []string{"restore: open " + file + ": ", file + " has mode 0600 and belongs to " + me, "runs as " + me, "let that user read it (chown"}},
-		{"behind another error", errors.Join(&fs.PathError{Op: "close", Path: "x", Err: fs.ErrClosed}, denied(file)), []string{file + " has mode 0600"}},
-		{"file that is to be made", denied(filepath.Join(dir, "new", "one")), []string{dir + " has mode 0750", "let that user use that directory"}},
+		{
+			"file", fmt.Errorf("restore: %w", denied(file)),
+			[]string{
+				"restore: open " + file + ": ", file + " has mode 0600 and belongs to " + me, "runs as " + me,
+				"let that user read it (chown",
+			},
+		},
+		{
+			"behind another error", errors.Join(&fs.PathError{Op: "close", Path: "x", Err: fs.ErrClosed}, denied(file)),
+			[]string{file + " has mode 0600"},
+		},
+		{
+			"file that is to be made", denied(filepath.Join(dir, "new", "one")),
+			[]string{dir + " has mode 0750", "let that user use that directory"},
+		},
 		{"renamed", &os.LinkError{Op: "rename", Old: "a", New: file, Err: fs.ErrPermission}, []string{file + " has mode 0600"}},
 		{"missing file", &fs.PathError{Op: "open", Path: file, Err: fs.ErrNotExist}, nil},
 		{"no file", fs.ErrPermission, nil},

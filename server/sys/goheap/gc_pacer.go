@@ -59,7 +59,10 @@ func startGCPacer(limitBytes int64) (started, stop func()) {
 		return func() {}, func() {}
 	}
 	enableHugePages(initialHugePageRegionBytes, limitBytes, 0)
-	p := &gcPacer{heapLimitBytes: limitBytes, headroomBytes: minGCHeadroomBytes, lastGCTime: time.Now(), currentGCPercent: defaultGCPercent, stopCh: make(chan struct{})}
+	p := &gcPacer{
+		heapLimitBytes: limitBytes, headroomBytes: minGCHeadroomBytes, lastGCTime: time.Now(),
+		currentGCPercent: defaultGCPercent, stopCh: make(chan struct{}),
+	}
 	p.idleTimer = time.AfterFunc(idleTimeout, p.returnMemoryToOS)
 	p.memberIsStarting.Store(true)
 	p.adjustGCPercent()

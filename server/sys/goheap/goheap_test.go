@@ -82,7 +82,10 @@ func TestIdleMemberFreesMemory(t *testing.T) {
 	started()
 	runtime.GC()
 	held := func() uint64 {
-		now := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
+		now := []metrics.Sample{
+			{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"},
+			{Name: "/memory/classes/heap/free:bytes"},
+		}
 		metrics.Read(now)
 		return now[0].Value.Uint64() + now[1].Value.Uint64() + now[2].Value.Uint64()
 	}

@@ -49,8 +49,12 @@ func TestCgroupCPULimit(t *testing.T) {
 		"v2":           {map[string]string{"sys/fs/cgroup/cpu.max": "50000 100000"}, 0.5},
 		"v2 unlimited": {map[string]string{"sys/fs/cgroup/cpu.max": "max 100000"}, math.Inf(1)},
 		"v2 service":   {map[string]string{"proc/self/cgroup": "0::/a/b", "sys/fs/cgroup/a/b/cpu.max": "150000 100000"}, 1.5},
-		"v1":           {map[string]string{"sys/fs/cgroup/cpu/cpu.cfs_quota_us": "25000", "sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000"}, 0.25},
-		"v1 unlimited": {map[string]string{"sys/fs/cgroup/cpu/cpu.cfs_quota_us": "-1", "sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000"}, math.Inf(1)},
+		"v1": {
+			map[string]string{"sys/fs/cgroup/cpu/cpu.cfs_quota_us": "25000", "sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000"}, 0.25,
+		},
+		"v1 unlimited": {
+			map[string]string{"sys/fs/cgroup/cpu/cpu.cfs_quota_us": "-1", "sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000"}, math.Inf(1),
+		},
 	} {
 		root := fstest.MapFS{}
 		for file, content := range c.files {

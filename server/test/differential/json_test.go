@@ -16,7 +16,10 @@ var validBodies = []struct{ path, body string }{
 	{"/v3/kv/range", `{"key":"YQ==","range_end":"AA==","limit":"2","sort_order":"DESCEND","sort_target":"MOD","serializable":true}`},
 	{"/v3/kv/put", `{"key":"YQ==","value":"dg==","lease":"0","prev_kv":true,"ignore_value":false}`},
 	{"/v3/kv/deleterange", `{"key":"Yg==","range_end":"","prev_kv":true}`},
-	{"/v3/kv/txn", `{"compare":[{"key":"YQ==","target":"VALUE","result":"EQUAL","value":"dg=="}],"success":[{"request_put":{"key":"Yg==","value":"eA=="}}],"failure":[{"requestRange":{"key":"YQ=="}}]}`},
+	{
+		"/v3/kv/txn",
+		`{"compare":[{"key":"YQ==","target":"VALUE","result":"EQUAL","value":"dg=="}],"success":[{"request_put":{"key":"Yg==","value":"eA=="}}],"failure":[{"requestRange":{"key":"YQ=="}}]}`,
+	},
 	{"/v3/kv/compaction", `{"revision":"1","physical":true}`},
 	{"/v3/lease/grant", `{"ID":"7","TTL":"1000000"}`},
 	{"/v3/lease/revoke", `{"ID":"7"}`},
@@ -33,8 +36,10 @@ var validBodies = []struct{ path, body string }{
 
 // malformedJSON has JSON values of all types, and strings that are not valid JSON.
 var malformedJSON = []string{
-	`null`, `true`, `"true"`, `0`, `1`, `-1`, `1.5`, `1e3`, `"1e3"`, `1e99`, `"-1"`, `"1 "`, `""`, `"x"`, `"YQ=="`, `"YQ"`, `"_-8="`, `"***"`,
-	`[]`, `{}`, `[null]`, `[1,2]`, `["YQ=="]`, `{"key":"YQ=="}`, `99999999999999999999`, `"99999999999999999999"`, `0x1`, `NaN`, `nope`, `'x'`,
+	`null`, `true`, `"true"`, `0`, `1`, `-1`, `1.5`, `1e3`, `"1e3"`, `1e99`, `"-1"`, `"1 "`, `""`, `"x"`, `"YQ=="`,
+	`"YQ"`, `"_-8="`, `"***"`,
+	`[]`, `{}`, `[null]`, `[1,2]`, `["YQ=="]`, `{"key":"YQ=="}`, `99999999999999999999`, `"99999999999999999999"`,
+	`0x1`, `NaN`, `nope`, `'x'`,
 	`"\ud800"`, "\"\xff\"", `"\u0000"`, `"READ"`, `2`, `77`, `"EQUAL"`, `[[[[[[[[]]]]]]]]`, ``, `,`, `}`, `"`,
 }
 
@@ -99,7 +104,9 @@ func TestMalformedJSONMatchesEtcd(t *testing.T) {
 		for _, method := range []string{"GET", "PUT", "DELETE", "HEAD", "PATCH", "OPTIONS", "post"} {
 			all = append(all, gatewayRequest{method, o.path, "application/json", o.body})
 		}
-		for _, kind := range []string{"", "text/plain", "application/xml", "application/json; charset=latin1", "application/x-www-form-urlencoded", "*/*"} {
+		for _, kind := range []string{
+			"", "text/plain", "application/xml", "application/json; charset=latin1", "application/x-www-form-urlencoded", "*/*",
+		} {
 			all = append(all, gatewayRequest{"POST", o.path, kind, o.body})
 		}
 	}

@@ -74,7 +74,9 @@ func keyspaceServers(t *testing.T, members []*server, name string) []*server {
 func createKeyspace(t *testing.T, m *server, name string) {
 	t.Helper()
 	quota, noLimit := int64(2<<30), int64(-1)
-	r := &metastorepb.KeyspaceCreateRequest{Name: name, Settings: &metastorepb.KeyspaceSettings{QuotaBytes: &quota, RequestsPerSecond: &noLimit}}
+	r := &metastorepb.KeyspaceCreateRequest{
+		Name: name, Settings: &metastorepb.KeyspaceSettings{QuotaBytes: &quota, RequestsPerSecond: &noLimit},
+	}
 	for began := time.Now(); ; time.Sleep(tickMillis * time.Millisecond) {
 		_, err := metastorepb.NewKeyspacesClient(m.conn).Create(t.Context(), r)
 		if err == nil {

@@ -143,7 +143,9 @@ func (o *malformedRun) next() rawCall {
 	for {
 		name := pickRandom(o.gen.rng, o.names)
 		if o.gen.chance(50) { // Favor the methods with the most complex requests.
-			name = pickRandom(o.gen.rng, []string{pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.KV_Txn_FullMethodName, pb.Watch_Watch_FullMethodName})
+			name = pickRandom(o.gen.rng, []string{
+				pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.KV_Txn_FullMethodName, pb.Watch_Watch_FullMethodName,
+			})
 		}
 		c := rawCall{method: name, body: o.gen.body(methods[name].input.Descriptor())}
 		if o.authEnabled {

@@ -215,7 +215,8 @@ func TestNonGRPCTrafficMatchesEtcd(t *testing.T) {
 	t.Parallel()
 	servers := startServers(t, serverOptions{tcp: true})
 	post := func(path, kind, body string) string {
-		return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: x\r\nContent-Type: %s\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s", path, kind, len(body), body)
+		return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: x\r\nContent-Type: %s\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s",
+			path, kind, len(body), body)
 	}
 	for _, text := range []string{
 		"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -262,7 +263,8 @@ func TestHTTPOnUnixSocketMatchesEtcd(t *testing.T) {
 		defer tr.CloseIdleConnections()
 		text := ""
 		for _, path := range []string{"/version", "/health", "/v3/kv/range"} {
-			resp, err := (&http.Client{Transport: tr, Timeout: callTimeout}).Post("http://x"+path, "application/json", strings.NewReader(`{"key":"YQ=="}`))
+			resp, err := (&http.Client{Transport: tr, Timeout: callTimeout}).Post("http://x"+path, "application/json",
+				strings.NewReader(`{"key":"YQ=="}`))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -77,7 +77,9 @@ func writeKeyPair(t *testing.T, c tls.Certificate) (cert, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, block := range map[string]*pem.Block{cert: {Type: "CERTIFICATE", Bytes: c.Certificate[0]}, key: {Type: "EC PRIVATE KEY", Bytes: der}} {
+	for name, block := range map[string]*pem.Block{
+		cert: {Type: "CERTIFICATE", Bytes: c.Certificate[0]}, key: {Type: "EC PRIVATE KEY", Bytes: der},
+	} {
 		if err := os.WriteFile(name, pem.EncodeToMemory(block), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +117,8 @@ func TestTLSMatchesEtcd(t *testing.T) {
 	same := func(*x509.Certificate) {}
 	cert, key := writeKeyPair(t, a.issue(same))
 	ca, _ := writeKeyPair(t, tls.Certificate{Certificate: [][]byte{a.cert.Raw}, PrivateKey: a.key})
-	servers := startServersWithoutDial(t, serverOptions{tls: transport.TLSInfo{CertFile: cert, KeyFile: key, TrustedCAFile: ca, ClientCertAuth: true}})
+	servers := startServersWithoutDial(t,
+		serverOptions{tls: transport.TLSInfo{CertFile: cert, KeyFile: key, TrustedCAFile: ca, ClientCertAuth: true}})
 	pool := x509.NewCertPool()
 	pool.AddCert(a.cert)
 	compare := func(name string, do func(addr string) string) {
@@ -146,7 +149,8 @@ func TestTLSMatchesEtcd(t *testing.T) {
 	}
 	good := a.issue(same)
 	for _, c := range []*tls.Config{
-		{NextProtos: nil}, {NextProtos: []string{"http/1.1"}}, {NextProtos: []string{"nonsense"}}, {MaxVersion: tls.VersionTLS11, MinVersion: tls.VersionTLS10},
+		{NextProtos: nil}, {NextProtos: []string{"http/1.1"}}, {NextProtos: []string{"nonsense"}},
+		{MaxVersion: tls.VersionTLS11, MinVersion: tls.VersionTLS10},
 		{CipherSuites: []uint16{tls.TLS_RSA_WITH_AES_128_CBC_SHA}, MaxVersion: tls.VersionTLS12},
 	} {
 		c.RootCAs = pool
@@ -154,7 +158,8 @@ func TestTLSMatchesEtcd(t *testing.T) {
 		compare(fmt.Sprintf("good, %v, %v", c.NextProtos, c.CipherSuites), func(addr string) string { return probeTLS(t, addr, c, true) })
 	}
 	for _, text := range []string{
-		"GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\x16\x03\x01\x00\x02\x01\x00", "\x16\x03\x01\xff\xff",
+		"GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\x16\x03\x01\x00\x02\x01\x00",
+		"\x16\x03\x01\xff\xff",
 		"\x15\x03\x01\x00\x02\x02\x28", "\x00\x00\x00\x00\x00\x00", strings.Repeat("\xff", 100),
 	} {
 		compareRawResponses(t, servers, text, time.Second)

@@ -40,7 +40,8 @@ func (w *workload) next() step {
 		return w.call(as, method, r)
 	case n < 940:
 		user := g.user()
-		return w.call("", pb.Auth_Authenticate_FullMethodName, &pb.AuthenticateRequest{Name: user, Password: g.pick(user, user, user, user, "wrong", "")})
+		return w.call("", pb.Auth_Authenticate_FullMethodName,
+			&pb.AuthenticateRequest{Name: user, Password: g.pick(user, user, user, user, "wrong", "")})
 	case n < 950:
 		return w.call(as, pb.KV_Compact_FullMethodName, w.invalidCompaction())
 	}
@@ -79,7 +80,8 @@ func (w *workload) invalidMemberChange(as string) step {
 	if w.g.chance(50) {
 		return w.call(as, pb.Cluster_MemberRemove_FullMethodName, &pb.MemberRemoveRequest{ID: uint64(w.g.rng.IntN(3))})
 	}
-	return w.call(as, pb.Cluster_MemberAdd_FullMethodName, &pb.MemberAddRequest{PeerURLs: []string{w.g.pick("http://127.0.0.1:0", "127.0.0.1:0")}})
+	return w.call(as, pb.Cluster_MemberAdd_FullMethodName,
+		&pb.MemberAddRequest{PeerURLs: []string{w.g.pick("http://127.0.0.1:0", "127.0.0.1:0")}})
 }
 
 func (w *workload) maintenanceRequest(as string) step {

@@ -318,11 +318,14 @@ func (w *workload) alarm(kind pb.AlarmType) {
 	alarm := func(action pb.AlarmRequest_AlarmAction, kind pb.AlarmType) step {
 		return w.call("root", pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{Action: action, Alarm: kind, MemberID: 7})
 	}
-	steps := []step{alarm(pb.AlarmRequest_ACTIVATE, kind), alarm(pb.AlarmRequest_ACTIVATE, kind), alarm(pb.AlarmRequest_GET, pb.AlarmType_NONE)}
+	steps := []step{
+		alarm(pb.AlarmRequest_ACTIVATE, kind), alarm(pb.AlarmRequest_ACTIVATE, kind), alarm(pb.AlarmRequest_GET, pb.AlarmType_NONE),
+	}
 	for range 30 {
 		steps = append(steps, w.next())
 	}
-	w.play(append(steps, alarm(pb.AlarmRequest_DEACTIVATE, kind), alarm(pb.AlarmRequest_DEACTIVATE, kind), alarm(pb.AlarmRequest_GET, kind))...)
+	w.play(append(steps, alarm(pb.AlarmRequest_DEACTIVATE, kind), alarm(pb.AlarmRequest_DEACTIVATE, kind),
+		alarm(pb.AlarmRequest_GET, kind))...)
 }
 
 // expireLease lets a lease expire, which deletes its key.
@@ -330,7 +333,8 @@ func (w *workload) expireLease() {
 	w.t.Helper()
 	const id = 99
 	w.play(
-		w.call("root", pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: 6}), // The put must arrive before the lease expires.
+		// The put must arrive before the lease expires.
+		w.call("root", pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: 6}),
 		w.call("root", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a/1"), Lease: id}),
 		awaitExpiry{id},
 		w.call("root", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("a/1")}),
@@ -362,7 +366,8 @@ func (w *workload) toggleAuth() {
 		w.call("", pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: "r1"}),
 	}
 	for _, r := range initialPermissions {
-		steps = append(steps, w.call("", pb.Auth_RoleGrantPermission_FullMethodName, &pb.AuthRoleGrantPermissionRequest{Name: "r1", Perm: r}))
+		steps = append(steps, w.call("", pb.Auth_RoleGrantPermission_FullMethodName,
+			&pb.AuthRoleGrantPermissionRequest{Name: "r1", Perm: r}))
 	}
 	for _, u := range [][2]string{{"u1", "r1"}, {"u2", "r1"}, {witness, "root"}} {
 		steps = append(steps,
@@ -389,7 +394,8 @@ func (v *watcher) count(history []*mvccpb.Event) int {
 
 func (v *watcher) wants(e *mvccpb.Event) bool {
 	for _, f := range v.request.Filters {
-		if f == pb.WatchCreateRequest_NOPUT && e.Type == mvccpb.Event_PUT || f == pb.WatchCreateRequest_NODELETE && e.Type == mvccpb.Event_DELETE {
+		if f == pb.WatchCreateRequest_NOPUT && e.Type == mvccpb.Event_PUT ||
+			f == pb.WatchCreateRequest_NODELETE && e.Type == mvccpb.Event_DELETE {
 			return false
 		}
 	}

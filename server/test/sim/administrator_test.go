@@ -173,7 +173,9 @@ func (w *world) abortOrphanedImports() {
 	if r == nil || w.bug == bugOrphanedImports || len(r.requests[importsLane]) > 0 {
 		return
 	}
-	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 }) {
+	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool {
+		return k.Info().Importing || k.Info().ReplacesID != 0
+	}) {
 		r.requestInLane(importsLane, "end imports", r.all.Catalog().AbortOrphanedImports, func(error) {})
 	}
 }
@@ -204,7 +206,8 @@ func (r *process) runImport(k *keyspace, target *state.Keyspace, parts []state.I
 		return r.all.Catalog().ProposeImport(ctx, auth.Identity{}, target, next)
 	}, func(err error) {
 		w := r.w
-		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrMalformedCommand)
+		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) ||
+			errors.Is(err, state.ErrMalformedCommand)
 		switch {
 		case refused && !k.mayHaveBeenMissing(0):
 			w.failf("member %d refuses to import%s: %v", r.m.id, k, err)
@@ -314,12 +317,13 @@ func (r *process) canServe(k *keyspace) bool {
 func (g *groupDriver) checkPurged() {
 	m := g.machine()
 	for s := range engine.Space(engine.SpaceCount) {
-		err := m.Options().Engine.Scan(s, engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey(), func(key, _ []byte) (bool, error) {
-			if id := state.KeyspaceID(binary.BigEndian.Uint32(key)); m.KeyspaceByID(id) == nil && m.SoftDeletedKeyspaceByID(id) == nil {
-				return false, fmt.Errorf("row %x of a deleted keyspace is left", key)
-			}
-			return true, nil
-		})
+		err := m.Options().Engine.Scan(s, engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey(),
+			func(key, _ []byte) (bool, error) {
+				if id := state.KeyspaceID(binary.BigEndian.Uint32(key)); m.KeyspaceByID(id) == nil && m.SoftDeletedKeyspaceByID(id) == nil {
+					return false, fmt.Errorf("row %x of a deleted keyspace is left", key)
+				}
+				return true, nil
+			})
 		if err != nil {
 			g.r.w.failf("member %s: %v", g, err)
 		}

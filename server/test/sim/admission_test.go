@@ -198,7 +198,8 @@ func (r *process) connect() {
 	w := r.w
 	for _, m := range w.members {
 		to := m.process
-		if to == nil || to == r || w.net.established[connection{r, to}] || !r.knowsAddress(m.id) || !w.connected(r.m.id, m.id) || !w.connected(m.id, r.m.id) {
+		if to == nil || to == r || w.net.established[connection{r, to}] || !r.knowsAddress(m.id) ||
+			!w.connected(r.m.id, m.id) || !w.connected(m.id, r.m.id) {
 			continue
 		}
 		w.after(w.messageLatency(), func() {

@@ -76,7 +76,10 @@ func (w *world) startArchiver() {
 	if rng.IntN(oneIn) != 1 && w.bug != bugStaleChanges && w.bug != bugSkippedRow {
 		return
 	}
-	a := &archiver{w: w, rng: rng, pause: pause, all: newContents(), chain: &archiveChain{contents: newContents()}, holds: map[*state.Keyspace]compactionHold{}}
+	a := &archiver{
+		w: w, rng: rng, pause: pause, all: newContents(), chain: &archiveChain{contents: newContents()},
+		holds: map[*state.Keyspace]compactionHold{},
+	}
 	w.archiver = a
 	w.after(jitter(rng, second), a.poll)
 	w.after(jitter(rng, 3*second), a.compact)
@@ -163,7 +166,8 @@ func (a *archiver) newCall(r *process) *changesCall {
 	for _, k := range w.oracle.keyspaces {
 		c.acked[k] = k.ackedRev
 	}
-	c.usable = slices.DeleteFunc(append([]*keyspace{w.oracle.defaultKeyspace}, w.oracle.current...), func(k *keyspace) bool { return !k.usable() })
+	c.usable = slices.DeleteFunc(append([]*keyspace{w.oracle.defaultKeyspace}, w.oracle.current...),
+		func(k *keyspace) bool { return !k.usable() })
 	for i, p := range c.request.Positions {
 		if w.bug == bugSkippedRow && p.Sub > 0 {
 			c.request.Positions[i] = proto.CloneOf(p)
@@ -181,12 +185,13 @@ func (c *changesCall) collect(ctx context.Context) (err error) {
 	if err := r.first.driver.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	c.sources, err = changefeed.ListKeyspaceSources(ctx, r.first.machine().Keyspace, r.all, func(ctx context.Context, k *state.Keyspace) error {
-		if r.w.bug == bugStaleChanges {
-			return nil
-		}
-		return r.all.KeyspaceHandle(k).ReadBarrier(ctx)
-	})
+	c.sources, err = changefeed.ListKeyspaceSources(ctx, r.first.machine().Keyspace, r.all,
+		func(ctx context.Context, k *state.Keyspace) error {
+			if r.w.bug == bugStaleChanges {
+				return nil
+			}
+			return r.all.KeyspaceHandle(k).ReadBarrier(ctx)
+		})
 	return err
 }
 
@@ -196,7 +201,9 @@ func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	w := a.w
 	w.syncClock()
 	a.checkHolds(c)
-	resp, err := changefeed.ReadChanges(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxResponseBytes: maxBytes, Now: time.Now().Add(compactionHoldTime - state.MaxCompactionDelay)})
+	resp, err := changefeed.ReadChanges(c.sources, c.request, changefeed.ReadOptions{
+		ClusterID: clusterID, MaxResponseBytes: maxBytes, Now: time.Now().Add(compactionHoldTime - state.MaxCompactionDelay),
+	})
 	if errors.Is(err, engine.ErrClosed) { // A snapshot has replaced the state.
 		return true
 	}
@@ -207,7 +214,8 @@ func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	a.checkResponse(c, resp)
 	a.recordHolds(c, resp)
 	a.chain.responses = append(a.chain.responses, resp)
-	if err := errors.Join(changefeed.ValidateResponseRows(resp), a.all.ApplyResponse(resp), a.chain.contents.ApplyResponse(resp)); err != nil {
+	if err := errors.Join(changefeed.ValidateResponseRows(resp), a.all.ApplyResponse(resp),
+		a.chain.contents.ApplyResponse(resp)); err != nil {
 		w.failf("the archiver refuses the answer of member %d: %v", c.r.m.id, err)
 	}
 	if !resp.More {

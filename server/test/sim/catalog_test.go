@@ -149,7 +149,8 @@ func (t *groupOracle) recordLifecycle(g *groupDriver, index uint64, data []byte)
 				t.open(index, p)
 			}
 		case state.KindKeyspaceDelete, state.KindKeyspaceDeleteAtRev:
-			if p := t.placementFor(c.Body); p != nil && p.inCatalog.deleted == never && !p.inCatalog.softDeleted.last() { // The keyspace has not moved away.
+			// The keyspace has not moved away.
+			if p := t.placementFor(c.Body); p != nil && p.inCatalog.deleted == never && !p.inCatalog.softDeleted.last() {
 				p.inCatalog.deleted, t.lastDeleted = index, p.keyspace
 				if p.group == t {
 					p.inGroup.deleted = index

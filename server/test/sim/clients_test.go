@@ -81,7 +81,9 @@ func (w *world) newOp(n int, in *keyspace, rng *rand.Rand) *op {
 	case n < 38:
 		return &op{keyspace: in, kind: opDelete, writes: []pair{{key, ""}}}
 	case n < 50:
-		return &op{keyspace: in, kind: opSwap, compares: []compare{{key: key, want: g}}, writes: []pair{{key, w.freshValue()}}, reads: []int{key}}
+		return &op{
+			keyspace: in, kind: opSwap, compares: []compare{{key: key, want: g}}, writes: []pair{{key, w.freshValue()}}, reads: []int{key},
+		}
 	case n < 75 || !w.p.txns:
 		return &op{keyspace: in, kind: opGet, reads: []int{key}}
 	case n < 90:
@@ -168,7 +170,9 @@ func (w *world) submit(r *process, o *op) {
 		return
 	}
 	known, asked := o.keyspace.inCatalog.opened != never, w.nextTimestamp()
-	r.request("find "+o.keyspace.name, func(ctx context.Context) error { return r.all.Catalog().AwaitKeyspace(ctx, o.keyspace.name) }, func(err error) {
+	r.request("find "+o.keyspace.name, func(ctx context.Context) error {
+		return r.all.Catalog().AwaitKeyspace(ctx, o.keyspace.name)
+	}, func(err error) {
 		switch {
 		case err != nil:
 		case r.clientView(o.keyspace) != nil:

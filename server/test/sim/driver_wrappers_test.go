@@ -182,7 +182,8 @@ func (r *process) stopIfRemoved() {
 		return
 	}
 	for _, m := range r.w.members {
-		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && raftgroup.ShouldNotifyRemovedMember(m.process.first.machine(), m.id, r.m.id) {
+		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) &&
+			raftgroup.ShouldNotifyRemovedMember(m.process.first.machine(), m.id, r.m.id) {
 			r.removedByPeers()
 			return
 		}

@@ -240,14 +240,16 @@ func (g *groupDriver) config() driver.Config {
 	r := g.r
 	p := &r.w.p
 	return driver.Config{
-		ID: r.m.id, ClusterID: clusterID, GroupID: g.id, Groups: r.all, IncarnationID: r.incarnation, NeedsAdmission: r.needsAdmission && g.id == firstGroup, LastNonVotingTerm: g.noVoteTerm(),
+		ID: r.m.id, ClusterID: clusterID, GroupID: g.id, Groups: r.all, IncarnationID: r.incarnation,
+		NeedsAdmission: r.needsAdmission && g.id == firstGroup, LastNonVotingTerm: g.noVoteTerm(),
 		Log: &checkedLog{Log: r.log, g: g}, Engines: g.engines, StateMachine: g.opened, WatchHub: g.hub, EventSink: checkedEvents{g.hub, g},
 		Runtime: simRuntime{r}, Observer: expiryObserver{driver.NopObserver{}, g}, Logger: discardLogger,
 		WrapApplier:   func(a driver.Applier) driver.Applier { return checkedApplier{a, g} },
 		WrapEventSink: func(e raftgroup.WatchEventSink) raftgroup.WatchEventSink { return checkedKeyspaceEvents{e, g} },
 		TickInterval:  time.Duration(p.tick) * time.Microsecond, ElectionTicks: electionTicks,
 		PreVote: p.preVote, InitialElectionTickAdvance: true,
-		FlushAfterEntries: p.snapshotEntries, SnapshotCatchUpEntries: p.catchUpEntries, CompactionBatchRows: p.compactRows, MinKeysForIndexCheckpoint: p.minCheckpointKeys, LogLimits: p.logLimits,
+		FlushAfterEntries: p.snapshotEntries, SnapshotCatchUpEntries: p.catchUpEntries,
+		CompactionBatchRows: p.compactRows, MinKeysForIndexCheckpoint: p.minCheckpointKeys, LogLimits: p.logLimits,
 		RequestTimeout: time.Duration(requestTimeout) * time.Microsecond,
 		OnGroupAdded:   r.openMissing, OnMemberRemoved: r.removedByPeers,
 	}

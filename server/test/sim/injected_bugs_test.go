@@ -122,10 +122,12 @@ const (
 var allInjectedBugs = []injectedBug{
 	bugNoSync, bugAckBeforeSync, bugSplitBatch, bugStaleRead, bugFollowerExpires, bugDropLagging,
 	bugRecycledSegment, bugNoConfState, bugForgetVote, bugSameIncarnation, bugTornTail, bugStaleCompare, bugReorder,
-	bugNoLogReset, bugDuplicateProposal, bugLostEvents, bugWatchOldStore, bugNoFlush, bugLeaseNotExtended, bugNoEngineSync, bugStaleCheckpoint, bugNoPeerDiscovery, bugServeOldState,
+	bugNoLogReset, bugDuplicateProposal, bugLostEvents, bugWatchOldStore, bugNoFlush, bugLeaseNotExtended,
+	bugNoEngineSync, bugStaleCheckpoint, bugNoPeerDiscovery, bugServeOldState,
 	bugMisdirectedEvents, bugSnapshotOmitsKeyspaces, bugExpiryInWrongKeyspace, bugRemoveUnknown, bugRemovalOrder, bugLateFreeze,
 	bugEarlySwitch, bugNoRevisionGap, bugPartialRestore, bugCompactionNotReported, bugForgetRevs, bugOrphanedImports,
-	bugHungLeader, bugStalledLeader, bugLateWrites, bugEndlessSnapshots, bugElectionOnDisconnect, bugNoAdmission, bugSilentPeerIsEmpty, bugSoleMemberNoWait,
+	bugHungLeader, bugStalledLeader, bugLateWrites, bugEndlessSnapshots, bugElectionOnDisconnect, bugNoAdmission,
+	bugSilentPeerIsEmpty, bugSoleMemberNoWait,
 	bugStaleChanges, bugSkippedRow,
 }
 
@@ -183,7 +185,8 @@ func (g *groupDriver) omitKeyspaces(stream []byte) []byte {
 		b.DeleteRange(s, engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey())
 	}
 	var out bytes.Buffer
-	if err := errors.Join(err, e.Apply(b), raftgroup.WriteSnapshot(&out, state.MaxSupportedFeatureLevel, g.id, index, term, e), e.Close()); err != nil {
+	if err := errors.Join(err, e.Apply(b),
+		raftgroup.WriteSnapshot(&out, state.MaxSupportedFeatureLevel, g.id, index, term, e), e.Close()); err != nil {
 		w.failf("write another snapshot: %v", err)
 	}
 	return out.Bytes()
@@ -197,7 +200,9 @@ func (g *groupDriver) removeUnknown() {
 	conf := g.machine().ConfState()
 	for _, id := range slices.Concat(conf.Learners, conf.Voters) {
 		if !confHasMember(g.confAtOpen, id) {
-			if _, err := g.raftGroup.Proposals.AddMemberChange(state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: id}}); err != nil {
+			if _, err := g.raftGroup.Proposals.AddMemberChange(state.MemberChange{
+				Kind: state.RemoveMember, Member: state.Member{ID: id},
+			}); err != nil {
 				g.r.w.failf("propose: %v", err)
 			}
 			return

@@ -104,7 +104,8 @@ func (k *keyspace) skipToRev(rev int64) {
 // checkRejection checks that a command was rejected if and only if its keyspace was unusable, frozen or full.
 func (w *world) checkRejection(o *op, reply raftgroup.ProposalReply) (refused bool) {
 	err := reply.CommandResult.Err
-	missing, noSpace, moving := errors.Is(err, state.ErrKeyspaceNotFound), errors.Is(err, state.ErrNoSpace), errors.Is(err, state.ErrKeyspaceMoving)
+	missing, noSpace, moving := errors.Is(err, state.ErrKeyspaceNotFound), errors.Is(err, state.ErrNoSpace),
+		errors.Is(err, state.ErrKeyspaceMoving)
 	if usable, sure := o.placement.inGroup.usable(reply.Index); sure && missing == usable {
 		w.failf("%s on member %d gives %v at index %d; the keyspace is opened at %d and deleted at %d",
 			o, o.process.m.id, err, reply.Index, o.placement.inGroup.opened, o.placement.inGroup.deleted)
@@ -147,7 +148,8 @@ func (p *placement) recordPublished(g *groupDriver, revisions []state.RevisionEv
 
 func formatEvent(ev *mvccpb.Event) string {
 	kv := ev.Kv
-	return fmt.Sprintf("%s %s=%q create %d mod %d version %d lease %x\n", ev.Type, kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
+	return fmt.Sprintf("%s %s=%q create %d mod %d version %d lease %x\n", ev.Type, kv.Key, kv.Value, kv.CreateRevision,
+		kv.ModRevision, kv.Version, kv.Lease)
 }
 
 // recordEvent records an event. Clients never put the same value twice in any keyspace, so a repeated value

@@ -27,7 +27,9 @@ func (l *leases) inherit(w *world, was *leases) {
 	l.next = max(l.next, was.next)
 	for id, old := range was.known {
 		if l.known[id] == nil {
-			l.known[id] = &clientLease{keyspace: old.keyspace, id: id, ttl: old.ttl, renewedAt: w.readClocks(), expiredAt: map[placementTerm]int64{}}
+			l.known[id] = &clientLease{
+				keyspace: old.keyspace, id: id, ttl: old.ttl, renewedAt: w.readClocks(), expiredAt: map[placementTerm]int64{},
+			}
 		}
 		l.known[id].revoking = l.known[id].revoking || old.revoking
 	}
@@ -71,7 +73,9 @@ func (w *world) startLeases() { w.after(w.jitter(second), w.grant) }
 // newLease records a lease that is about to be granted.
 func (w *world) newLease(in *keyspace, ttlSeconds int64) *clientLease {
 	in.leases.next++
-	h := &clientLease{keyspace: in, id: in.leases.next, ttl: ttlSeconds * second, renewedAt: w.readClocks(), expiredAt: map[placementTerm]int64{}}
+	h := &clientLease{
+		keyspace: in, id: in.leases.next, ttl: ttlSeconds * second, renewedAt: w.readClocks(), expiredAt: map[placementTerm]int64{},
+	}
 	in.leases.known[h.id] = h
 	return h
 }
@@ -187,7 +191,8 @@ func (w *world) checkLeaseEnded(g *groupDriver, p *placement, id lease.ID, terms
 	if h == nil {
 		w.failf("lease %x%s was granted to nobody", id, in)
 	}
-	res, err := p.keyspaceOn(g.machine()).Range(&pb.RangeRequest{Key: []byte(fmt.Sprintf("lease/%d/", id)), RangeEnd: []byte(fmt.Sprintf("lease/%d0", id))})
+	res, err := p.keyspaceOn(g.machine()).
+		Range(&pb.RangeRequest{Key: []byte(fmt.Sprintf("lease/%d/", id)), RangeEnd: []byte(fmt.Sprintf("lease/%d0", id))})
 	if err != nil || len(res.Kvs) > 0 {
 		w.failf("member %s: lease %x%s ended and left %d keys, %v", g, id, in, len(res.GetKvs()), err)
 	}
@@ -213,7 +218,8 @@ func (w *world) checkLeaseEnded(g *groupDriver, p *placement, id lease.ID, terms
 		w.failf("lease %x%s ended on member %s in the terms %v, whose leaders did not propose it", id, in, g, terms)
 	}
 	if early > 0 {
-		w.failf("lease %x%s ended on member %s %s before its time by the leader's clock, terms %v", id, in, g, time.Duration(early*1000), terms)
+		w.failf("lease %x%s ended on member %s %s before its time by the leader's clock, terms %v", id, in, g,
+			time.Duration(early*1000), terms)
 	}
 }
 

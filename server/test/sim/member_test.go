@@ -98,7 +98,9 @@ func (w *world) member(id uint64) *member {
 
 // newMember creates a member that has never been started.
 func (w *world) newMember(id uint64, first []state.Member) *member {
-	m := &member{w: w, id: id, initialCluster: first, awaitsAdmission: first != nil, clock: w.newClock(), servedRev: map[state.KeyspaceID]int64{}}
+	m := &member{
+		w: w, id: id, initialCluster: first, awaitsAdmission: first != nil, clock: w.newClock(), servedRev: map[state.KeyspaceID]int64{},
+	}
 	m.emptyDisk()
 	w.members = append(w.members, m)
 	return m

@@ -83,7 +83,8 @@ func (p simTransport) FetchMemberPeerURLs(context.Context) (map[uint64][]string,
 			return nil, err
 		}
 		other := r.w.member(id)
-		if !r.knowsAddress(id) || other == nil || other.process == nil || r.w.dropsMessage(r.m.id, id) || r.w.dropsMessage(id, r.m.id) || r.w.bug == bugNoPeerDiscovery {
+		if !r.knowsAddress(id) || other == nil || other.process == nil || r.w.dropsMessage(r.m.id, id) ||
+			r.w.dropsMessage(id, r.m.id) || r.w.bug == bugNoPeerDiscovery {
 			continue
 		}
 		for _, m := range other.process.first.machine().Members() {
@@ -188,7 +189,8 @@ func (w *world) deliver(sender *groupDriver, to uint64, b []byte) {
 	if err := proto.Unmarshal(b, m); err != nil {
 		w.failf("decode a message: %v", err)
 	}
-	w.tracef("%s receives %s of %d, term %d, index %d, %d entries", memberLabel(to, sender.id), m.GetType(), from, m.GetTerm(), m.GetIndex(), len(m.GetEntries()))
+	w.tracef("%s receives %s of %d, term %d, index %d, %d entries", memberLabel(to, sender.id), m.GetType(), from,
+		m.GetTerm(), m.GetIndex(), len(m.GetEntries()))
 	r.run(func() {
 		w.establish(w.member(from).process, r)
 		if g := r.group(sender.id); g != nil { // Otherwise the message is dropped, and Raft retries.

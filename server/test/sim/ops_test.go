@@ -172,7 +172,9 @@ func evaluateComparesEarly(o *op, t *pb.TxnRequest) {
 	}
 	t.Compare = nil
 	if !hold {
-		t.Compare = []*pb.Compare{{Key: []byte("k"), Target: pb.Compare_VERSION, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_Version{}}}
+		t.Compare = []*pb.Compare{
+			{Key: []byte("k"), Target: pb.Compare_VERSION, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_Version{}},
+		}
 	}
 }
 

@@ -51,7 +51,8 @@ func (w *world) deliverCalls() {
 	all := w.net.calls.queued
 	w.net.calls.queued = nil
 	slices.SortFunc(all, func(a, b *peerCall) int {
-		return cmp.Or(cmp.Compare(a.from.r.m.id, b.from.r.m.id), cmp.Compare(a.from.id, b.from.id), cmp.Compare(a.kind, b.kind), bytes.Compare(a.body, b.body), cmp.Compare(a.to, b.to))
+		return cmp.Or(cmp.Compare(a.from.r.m.id, b.from.r.m.id), cmp.Compare(a.from.id, b.from.id),
+			cmp.Compare(a.kind, b.kind), bytes.Compare(a.body, b.body), cmp.Compare(a.to, b.to))
 	})
 	for _, c := range all {
 		w.deliverCall(c)

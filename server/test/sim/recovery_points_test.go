@@ -61,7 +61,8 @@ func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesRespon
 	}
 	for _, changed := range resp.Keyspaces {
 		now := changed.Position
-		w.tracef("  keyspace %d: %s, revision %d.%d, %d bytes, copying %v", now.Origin, changed.Beginning, now.Revision, now.Sub, len(changed.Rows), now.Copying)
+		w.tracef("  keyspace %d: %s, revision %d.%d, %d bytes, copying %v", now.Origin, changed.Beginning,
+			now.Revision, now.Sub, len(changed.Rows), now.Copying)
 		k, was := a.keyspaceOf(now.Origin), a.all.KeyspaceByOriginalID(now.Origin)
 		if k == nil || was == nil {
 			continue
@@ -101,7 +102,8 @@ func (a *archiver) recordHolds(c *changesCall, resp *metastorepb.ChangesResponse
 func (a *archiver) checkHolds(c *changesCall) {
 	for _, s := range c.sources {
 		if kept, ok := a.holds[s.Keyspace]; ok && time.Now().Before(kept.until) && s.Keyspace.KV().OldestRetainedRev() > kept.from {
-			a.w.failf("member %d removes rows of %q up to revision %d, but the archiver needs %d", c.r.m.id, s.Name, s.Keyspace.KV().OldestRetainedRev(), kept.from)
+			a.w.failf("member %d removes rows of %q up to revision %d, but the archiver needs %d", c.r.m.id, s.Name,
+				s.Keyspace.KV().OldestRetainedRev(), kept.from)
 		}
 	}
 }
@@ -142,7 +144,8 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Replayer) {
 		case got.Description.GetName() != k.name && k.undeletedAt < c.began:
 			w.failf("the moment from member %d has the keyspace%s as %q", id, k, got.Description.GetName())
 		case got.Position.Revision < c.acked[k]:
-			w.failf("the moment from member %d has revision %d%s, but %d was acknowledged before the call", id, got.Position.Revision, k, c.acked[k])
+			w.failf("the moment from member %d has revision %d%s, but %d was acknowledged before the call", id,
+				got.Position.Revision, k, c.acked[k])
 		case got.HasReceivedAllKeys:
 			a.checkKeys(k, contents)
 		}
@@ -198,9 +201,12 @@ func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Replayer) {
 				return err
 			}
 			if rev != kv.ModRevision || rev > parts.Revision || !k.hasPut(kv) {
-				w.failf("the archive of revision %d%s has a row of revision %d that nobody has put: %s", parts.Revision, k, rev, formatEvent(&mvccpb.Event{Kv: kv}))
+				w.failf("the archive of revision %d%s has a row of revision %d that nobody has put: %s",
+					parts.Revision, k, rev, formatEvent(&mvccpb.Event{Kv: kv}))
 			}
-			if kv.Lease != 0 && !slices.ContainsFunc(parts.Leases, func(l lease.Lease) bool { return int64(l.ID) == kv.Lease && l.TTLSeconds > 0 }) {
+			if kv.Lease != 0 && !slices.ContainsFunc(parts.Leases, func(l lease.Lease) bool {
+				return int64(l.ID) == kv.Lease && l.TTLSeconds > 0
+			}) {
 				w.failf("the archive of revision %d%s lacks the lease %x of %s", parts.Revision, k, kv.Lease, kv.Key)
 			}
 			got[string(kv.Key)] = string(kv.Value)

@@ -59,7 +59,8 @@ func runNewSeeds(t *testing.T, count int) {
 		total.add(r.Stats)
 		if r.Failure != "" {
 			failures++
-			t.Errorf("seed %d fails, replay it with: go test ./server/test/sim -run TestSim$ -v -sim.seed=%d\n%s", r.Seed, r.Seed, r.Failure)
+			t.Errorf("seed %d fails, replay it with: go test ./server/test/sim -run TestSim$ -v -sim.seed=%d\n%s",
+				r.Seed, r.Seed, r.Failure)
 			if failures == 1 && !r.Died {
 				shrinkAndReport(t, r.Seed)
 			}
@@ -86,7 +87,8 @@ func shrinkAndReport(t *testing.T, seed uint64) {
 	small, omitted := shrink(failed, *flagShrink, func(omitted map[part]bool) outcome {
 		return simulate(t, seed, injectedBug(*flagPlant), omitted, nil)
 	})
-	t.Logf("seed %d needs %d of %d operations and faults; the nemesis did\n  %s\nreplay that with: go test ./server/test/sim -run TestSim$ -v -sim.seed=%d -sim.leave=%s\n%s",
+	t.Logf("seed %d needs %d of %d operations and faults; the nemesis did\n  %s\nreplay that with: "+
+		"go test ./server/test/sim -run TestSim$ -v -sim.seed=%d -sim.leave=%s\n%s",
 		seed, len(small.parts), len(failed.parts), strings.Join(small.faults, "\n  "), seed, formatOmitted(omitted), small.failure)
 }
 

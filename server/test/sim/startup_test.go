@@ -256,7 +256,8 @@ func (g *groupDriver) checkRecovered() {
 	case hard.GetTerm() < d.hard.GetTerm():
 		w.failf("member %s starts in term %d, but %d was made durable", g, hard.GetTerm(), d.hard.GetTerm())
 	case hard.GetTerm() == d.hard.GetTerm() && d.hard.GetVote() != 0 && hard.GetVote() != d.hard.GetVote():
-		w.failf("member %s starts with the vote %d in term %d, but %d was made durable", g, hard.GetVote(), hard.GetTerm(), d.hard.GetVote())
+		w.failf("member %s starts with the vote %d in term %d, but %d was made durable", g, hard.GetVote(),
+			hard.GetTerm(), d.hard.GetVote())
 	}
 	if hard != nil {
 		d.hard.Term, d.hard.Vote = hard.Term, hard.Vote

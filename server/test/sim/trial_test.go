@@ -119,7 +119,10 @@ func (c *writer) write() {
 		again(nil)
 		return
 	}
-	o := &op{keyspace: w.oracle.defaultKeyspace, kind: opPut, writes: []pair{{w.rng.IntN(w.p.keys), w.freshValue() + c.padding}}, timeout: c.timeout, onDone: again}
+	o := &op{
+		keyspace: w.oracle.defaultKeyspace, kind: opPut,
+		writes: []pair{{w.rng.IntN(w.p.keys), w.freshValue() + c.padding}}, timeout: c.timeout, onDone: again,
+	}
 	c.ops = append(c.ops, o)
 	w.submit(c.to.process, o)
 }

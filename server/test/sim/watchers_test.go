@@ -210,7 +210,8 @@ func (x *watcher) compare(got, want []*mvccpb.Event) {
 			v = formatEvent(want[i])
 		}
 		if g != v {
-			x.w.failf("watcher of %q%s on member %d from revision %d on: event %d of %d is\n%s\nnot\n%s", x.prefix, x.keyspace, x.process.m.id, x.nextRev, i, len(want), g, v)
+			x.w.failf("watcher of %q%s on member %d from revision %d on: event %d of %d is\n%s\nnot\n%s", x.prefix,
+				x.keyspace, x.process.m.id, x.nextRev, i, len(want), g, v)
 		}
 	}
 }
@@ -239,7 +240,9 @@ type lossySource struct {
 	w *world
 }
 
-func (f lossySource) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (int64, error) {
+func (f lossySource) History(
+	from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error,
+) (int64, error) {
 	dropped := f.w.chance(0.1)
 	return f.HistorySource.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
 		if dropped && rev == from {

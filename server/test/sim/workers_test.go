@@ -77,7 +77,8 @@ func startWorker() (*worker, error) {
 		return nil, err
 	}
 	k := &worker{out: out, lines: json.NewDecoder(out)}
-	k.cmd = exec.Command(os.Args[0], "-test.run=^TestWorker$", "-test.timeout=0", "-sim.worker", "-sim.plant="+*flagPlant, "-sim.trial="+*flagTrial)
+	k.cmd = exec.Command(os.Args[0], "-test.run=^TestWorker$", "-test.timeout=0", "-sim.worker",
+		"-sim.plant="+*flagPlant, "-sim.trial="+*flagTrial)
 	k.cmd.ExtraFiles = []*os.File{in}
 	k.cmd.Stdout, k.cmd.Stderr = &k.output, &k.output
 	if k.stdin, err = k.cmd.StdinPipe(); err == nil {

@@ -105,8 +105,10 @@ const (
 
 var countNames = [numCounts]string{
 	"writes acknowledged", "unknown", "reads", "events watched", "crashes", "elections", "snapshots",
-	"member changes", "members lost", "compactions", "leases expired", "bits flipped", "of them detected", "histories undecided", "starts from an index checkpoint",
-	"keyspaces", "of them imported", "groups added", "keyspaces in them", "keyspaces moved", "keyspaces restored", "names reused", "keyspaces undeleted",
+	"member changes", "members lost", "compactions", "leases expired", "bits flipped", "of them detected",
+	"histories undecided", "starts from an index checkpoint",
+	"keyspaces", "of them imported", "groups added", "keyspaces in them", "keyspaces moved", "keyspaces restored",
+	"names reused", "keyspaces undeleted",
 	"disks emptied", "trials", "recovery points archived", "revisions between them", "gaps in the archive",
 }
 

@@ -118,7 +118,8 @@ func checkInitialCorruptCheckFails(t *testing.T, m *member.Member) {
 	if code := m.WaitForExitCode(30 * time.Second); code != exit.DataCorrupt {
 		t.Errorf("the exit code is %d, want %d", code, exit.DataCorrupt)
 	}
-	if out := m.Output.String(); !strings.Contains(out, "those members are a majority, so this member must not serve requests: replace it") ||
+	if out := m.Output.String(); !strings.Contains(out,
+		"those members are a majority, so this member must not serve requests: replace it") ||
 		strings.Count(out, "ready to serve client requests") != 1 {
 		t.Errorf("it said:\n%s", member.LastLines(out, 10))
 	}

@@ -33,7 +33,8 @@ func TestDowngrade(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				if v.Cluster != cluster || v.Storage != cluster || s.StorageVersion != cluster || fmt.Sprint(s.DowngradeInfo.Enabled) != enabled || v.Server != "3.7.3" {
+				if v.Cluster != cluster || v.Storage != cluster || s.StorageVersion != cluster ||
+					fmt.Sprint(s.DowngradeInfo.Enabled) != enabled || v.Server != "3.7.3" {
 					return fmt.Errorf("%s tells %+v, %v", m.Name, v, s)
 				}
 				return nil
@@ -54,7 +55,9 @@ func TestDowngrade(t *testing.T) {
 	allMembers("true", "3.6.0")
 	// Snapshots now have the version of etcd v3.6.
 	file := filepath.Join(t.TempDir(), "snapshot.db")
-	for _, args := range [][]string{{"ctl", "--endpoints=" + members[0].ClientAddr, "snapshot", "save", file}, {"snapshot", "status", file}} {
+	for _, args := range [][]string{
+		{"ctl", "--endpoints=" + members[0].ClientAddr, "snapshot", "save", file}, {"snapshot", "status", file},
+	} {
 		out, err := member.Command(args...).CombinedOutput()
 		if err != nil || args[0] == "snapshot" && !strings.HasSuffix(string(out), ", 3.6.0\n") {
 			t.Errorf("%q: %v\n%s", args, err, out)

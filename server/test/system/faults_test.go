@@ -18,7 +18,9 @@ var (
 )
 
 // faultFlags make snapshots and Raft log truncation frequent.
-var faultFlags = []string{"--snapshot-count=200", "--snapshot-catchup-entries=100", "--log-level=warn", "--heartbeat-interval=50", "--election-timeout=500"}
+var faultFlags = []string{
+	"--snapshot-count=200", "--snapshot-catchup-entries=100", "--log-level=warn", "--heartbeat-interval=50", "--election-timeout=500",
+}
 
 // TestFaultsKill repeatedly kills one member, a majority or all members under load. The history must be
 // linearizable, and all members must end with the same data.
@@ -35,7 +37,8 @@ func TestFaultsKill(t *testing.T) {
 			member.StartAll(members)
 			h.nextRound()
 			if cycle%50 == 49 {
-				t.Logf("%d cycles, %d kills, %d calls answered, %d of unknown outcome, %s", cycle+1, kills, h.acked.Load(), h.unknown.Load(), time.Since(began).Round(time.Second))
+				t.Logf("%d cycles, %d kills, %d calls answered, %d of unknown outcome, %s", cycle+1, kills,
+					h.acked.Load(), h.unknown.Load(), time.Since(began).Round(time.Second))
 			}
 			if h.hasFailed() {
 				break

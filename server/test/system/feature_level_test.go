@@ -59,7 +59,8 @@ func TestFinishUpgrade(t *testing.T) {
 	}
 	runCLI(t, newest, true, "keyspace", "create", "a") // This implicitly finishes the upgrade.
 	upgradeCommand(t, newest, "finish", true)
-	if out := upgradeCommand(t, members[0], "status", true); !strings.Contains(out, fmt.Sprintf("All features that the members support are enabled (feature level %d)", state.MaxSupportedFeatureLevel)) {
+	if out := upgradeCommand(t, members[0], "status", true); !strings.Contains(out,
+		fmt.Sprintf("All features that the members support are enabled (feature level %d)", state.MaxSupportedFeatureLevel)) {
 		t.Errorf("status after: %s", out)
 	}
 	put()
@@ -77,7 +78,8 @@ func TestFinishUpgrade(t *testing.T) {
 	joiner.Binary = *olderBinary
 	member.AddLearner(t, c, joiner)
 	joiner.Start()
-	if code := joiner.WaitForExitCode(member.StartTimeout); code == 0 || !strings.Contains(joiner.Output.String(), "run a newer version of MetaStore") {
+	if code := joiner.WaitForExitCode(member.StartTimeout); code == 0 ||
+		!strings.Contains(joiner.Output.String(), "run a newer version of MetaStore") {
 		t.Errorf("an older version that joins ends with %d:\n%s", code, member.LastLines(joiner.Output.String(), 3))
 	}
 	joiner.Binary = ""

@@ -55,7 +55,8 @@ func TestForceNewCluster(t *testing.T) {
 			t.Helper()
 			root := member.ConnectAs(t, "root", "top", self)
 			list, err := root.MemberList(ctx)
-			if err != nil || len(list.Members) != 1 || list.Members[0].Name != self.Name || list.Header.ClusterId != before.Header.ClusterId {
+			if err != nil || len(list.Members) != 1 || list.Members[0].Name != self.Name ||
+				list.Header.ClusterId != before.Header.ClusterId {
 				t.Fatalf("members %v, %v", list, err)
 			}
 			r, err := root.Get(ctx, "k", clientv3.WithPrefix())
@@ -190,7 +191,8 @@ func regrow(t *testing.T, self, old *member.Member) {
 		grown = append(grown, m)
 	}
 	for _, m := range grown {
-		r, err := member.ConnectAs(t, "root", "top", m).Get(member.ContextWithTimeout(t, time.Minute), "k", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		r, err := member.ConnectAs(t, "root", "top", m).
+			Get(member.ContextWithTimeout(t, time.Minute), "k", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil || r.Count != 50 || r.Header.Revision != bumpedRev {
 			t.Errorf("%s has %v, %v", m.Name, r, err)
 		}
@@ -207,7 +209,10 @@ func waitRootLogin(m *member.Member) {
 	member.Eventually(m.T, member.StartTimeout, func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		c, err := clientv3.New(clientv3.Config{Endpoints: []string{m.ClientAddr}, DialTimeout: time.Second, Username: "root", Password: "top", Context: ctx, Logger: zap.NewNop()})
+		c, err := clientv3.New(clientv3.Config{
+			Endpoints: []string{m.ClientAddr}, DialTimeout: time.Second, Username: "root", Password: "top",
+			Context: ctx, Logger: zap.NewNop(),
+		})
 		if err != nil {
 			return err
 		}

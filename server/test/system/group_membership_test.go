@@ -35,7 +35,8 @@ func TestMembershipChangesWithThreeGroups(t *testing.T) {
 		joins := member.NewJoiningMember(t, "joins", engine, members)
 		joins.Flags = stays.Flags
 		id := member.AddLearner(t, c, joins)
-		if _, err := c.MemberPromote(member.ContextWithTimeout(t, member.RequestTimeout), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+		if _, err := c.MemberPromote(member.ContextWithTimeout(t, member.RequestTimeout), id); !errors.Is(err,
+			rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Errorf("promoting a learner that never started: %v", err)
 		}
 		joins.Start()
@@ -70,7 +71,8 @@ func TestMembershipChangesWithThreeGroups(t *testing.T) {
 			s.end()
 			for _, p := range s.failed {
 				if p.began.Before(changed) { // Later puts may have been in flight to the killed member.
-					t.Errorf("a put in group %d at %s failed after %s, while members came and went in order: %v", g, p.began.Format(time.StampMilli), p.took, p.err)
+					t.Errorf("a put in group %d at %s failed after %s, while members came and went in order: %v", g,
+						p.began.Format(time.StampMilli), p.took, p.err)
 				}
 			}
 			for _, m := range left {

@@ -56,7 +56,8 @@ func groupLeaders(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
 	t.Helper()
 	c := member.Connect(t, m)
 	defer c.Close()
-	r, err := metastorepb.NewGroupsClient(c.ActiveConnection()).List(member.ContextWithTimeout(t, 5*time.Second), &metastorepb.GroupListRequest{})
+	r, err := metastorepb.NewGroupsClient(c.ActiveConnection()).
+		List(member.ContextWithTimeout(t, 5*time.Second), &metastorepb.GroupListRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +194,8 @@ func (s *openLoopWriter) p95After(t *testing.T, from time.Time, n int) time.Dura
 // verify checks that a member has all acknowledged puts.
 func (s *openLoopWriter) verify(t *testing.T, m *member.Member, keyspace, prefix string) {
 	t.Helper()
-	r, err := connectVia(t, keyspaceURL(t, m, keyspace), m.ClientAddr).Get(member.ContextWithTimeout(t, member.RequestTimeout), prefix, clientv3.WithPrefix())
+	r, err := connectVia(t, keyspaceURL(t, m, keyspace), m.ClientAddr).
+		Get(member.ContextWithTimeout(t, member.RequestTimeout), prefix, clientv3.WithPrefix())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -45,7 +45,8 @@ func TestHTTP2Conformance(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.CommandContext(member.ContextWithTimeout(t, 5*time.Minute), h2spec, append(c.flags, "--strict", "--path=/version", "--port="+port)...)
+		cmd := exec.CommandContext(member.ContextWithTimeout(t, 5*time.Minute), h2spec,
+			append(c.flags, "--strict", "--path=/version", "--port="+port)...)
 		out, _ := cmd.CombinedOutput() // The output lists the failures.
 		if !regexp.MustCompile(`(?m)^1\d\d tests, 1\d\d passed, ` + c.skipped + ` skipped, \d+ failed$`).Match(out) {
 			t.Errorf("%v: it did not come to its end:\n%s", c.flags, out)

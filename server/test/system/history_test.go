@@ -132,7 +132,10 @@ func startHistoryPerMember(t *testing.T, workers int, members ...*member.Member)
 
 func newHistory(t *testing.T, members []*member.Member) *history {
 	t.Helper()
-	h := &history{t: t, any: &endpoint{kv: member.Connect(t, members...)}, endpoints: map[*member.Member]*endpoint{}, began: time.Now(), finalValues: map[string]map[string]bool{}, current: newRound(0)}
+	h := &history{
+		t: t, any: &endpoint{kv: member.Connect(t, members...)}, endpoints: map[*member.Member]*endpoint{},
+		began: time.Now(), finalValues: map[string]map[string]bool{}, current: newRound(0),
+	}
 	h.timeoutNanos.Store(int64(10 * time.Second))
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	t.Cleanup(h.end)

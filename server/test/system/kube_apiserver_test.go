@@ -55,7 +55,8 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 		}
 	}
 	// Nothing was written to the default keyspace.
-	if r, err := member.Connect(t, m).Get(member.ContextWithTimeout(t, member.RequestTimeout), "/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
+	if r, err := member.Connect(t, m).Get(member.ContextWithTimeout(t, member.RequestTimeout),
+		"/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
 		t.Errorf("the default keyspace has %v, %v", r, err)
 	}
 }
@@ -102,10 +103,13 @@ func startKubeAPIServer(t *testing.T, binary, etcd string, flags ...string) *kub
 		"--etcd-servers="+etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+port,
 		"--cert-dir="+dir, "--token-auth-file="+filepath.Join(dir, "tokens.csv"), "--authorization-mode=RBAC",
 		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24", "--service-account-issuer=https://kubernetes.test",
-		"--service-account-key-file="+filepath.Join(dir, "accounts.key"), "--service-account-signing-key-file="+filepath.Join(dir, "accounts.key"))...)
+		"--service-account-key-file="+filepath.Join(dir, "accounts.key"),
+		"--service-account-signing-key-file="+filepath.Join(dir, "accounts.key"))...)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // The certificate is self-signed.
 	t.Cleanup(transport.CloseIdleConnections)
-	return &kubeAPIServer{exited: ended, url: "https://" + address, client: &http.Client{Transport: transport, Timeout: member.RequestTimeout}}
+	return &kubeAPIServer{
+		exited: ended, url: "https://" + address, client: &http.Client{Transport: transport, Timeout: member.RequestTimeout},
+	}
 }
 
 // call sends a request and returns the response body. A status of 300 or above is an error.

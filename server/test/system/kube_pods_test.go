@@ -219,7 +219,8 @@ func encodePod(name string, i int) string {
 	const otherFieldsBytes = 250
 	var env strings.Builder
 	for n := 0; env.Len() < sizeBytes-otherFieldsBytes; n++ {
-		env.WriteString(pair(7, fmt.Sprint("SERVICE_ENDPOINT_", n), fmt.Sprintf("https://%016x.default.svc.cluster.local:8443/%016x", random.Uint64(), random.Uint64())))
+		env.WriteString(pair(7, fmt.Sprint("SERVICE_ENDPOINT_", n),
+			fmt.Sprintf("https://%016x.default.svc.cluster.local:8443/%016x", random.Uint64(), random.Uint64())))
 	}
 	metadata := field(1, field(1, name), field(3, "default"), field(5, fmt.Sprintf("00000000-0000-4000-8000-%012x", i)),
 		pair(11, "sampled", strconv.FormatBool(i%podSampleInterval == 0)))

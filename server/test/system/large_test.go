@@ -19,7 +19,8 @@ import (
 	"metastore.io/metastore/server/tools/bench"
 )
 
-var largeKeys = flag.Int("large.keys", 20_000, "number of keys (32-byte keys, 256-byte values) to load into a member that is limited to -overload.mib")
+var largeKeys = flag.Int("large.keys", 20_000,
+	"number of keys (32-byte keys, 256-byte values) to load into a member that is limited to -overload.mib")
 
 // TestLarge loads many keys into a member with little memory, overwrites a tenth of them, compacts, reads
 // random keys, scans all keys, and restarts the member.
@@ -38,8 +39,10 @@ func testLarge(t *testing.T, engine string) {
 	c := member.Connect(t, m)
 
 	load := runBench(t, "get", m, fmt.Sprint("--key-space=", *largeKeys), "--count=200000", "--duration=10m", "--connections=8")
-	t.Logf("%d keys loaded and %d read at random: p50 %.0f µs, p99 %.0f µs; RSS %d MiB", *largeKeys, load.TotalStats.OperationCount, load.TotalStats.P50Micros, load.TotalStats.P99Micros, load.ServerUsage.RSSBytes>>20)
-	again := runBench(t, "put", m, fmt.Sprint("--key-space=", *largeKeys), fmt.Sprint("--count=", *largeKeys/10), "--duration=10m", "--connections=8")
+	t.Logf("%d keys loaded and %d read at random: p50 %.0f µs, p99 %.0f µs; RSS %d MiB", *largeKeys,
+		load.TotalStats.OperationCount, load.TotalStats.P50Micros, load.TotalStats.P99Micros, load.ServerUsage.RSSBytes>>20)
+	again := runBench(t, "put", m, fmt.Sprint("--key-space=", *largeKeys), fmt.Sprint("--count=", *largeKeys/10),
+		"--duration=10m", "--connections=8")
 	status, err := c.Status(ctx, m.ClientAddr)
 	if err != nil {
 		t.Fatal(err)
@@ -56,8 +59,10 @@ func testLarge(t *testing.T, engine string) {
 	}
 	scanned := time.Since(began)
 	logical := float64(*largeKeys+*largeKeys/10) * (keyBytes + valueBytes)
-	t.Logf("a tenth written again: p99 %.0f µs; compacted in %s; read at random after it: p99 %s; scanned in %s; %.1f bytes written for each of keys and values",
-		again.TotalStats.P99Micros, compacted.Round(time.Millisecond), p99, scanned.Round(time.Millisecond), float64(writtenBytes(t, m))/logical)
+	t.Logf("a tenth written again: p99 %.0f µs; compacted in %s; read at random after it: p99 %s; scanned in %s; "+
+		"%.1f bytes written for each of keys and values",
+		again.TotalStats.P99Micros, compacted.Round(time.Millisecond), p99, scanned.Round(time.Millisecond),
+		float64(writtenBytes(t, m))/logical)
 	checkPeakMemory(t, m, "loaded")
 
 	m.Terminate()
@@ -67,7 +72,8 @@ func testLarge(t *testing.T, engine string) {
 	if log := m.Output.String(); !strings.Contains(log, "loaded the key index from its checkpoint") {
 		t.Errorf("the start read all rows: %s", log[max(0, len(log)-3000):])
 	}
-	if r, err := member.Connect(t, m).Get(ctx, "bench/", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || r.Count != int64(*largeKeys) {
+	if r, err := member.Connect(t, m).Get(ctx, "bench/", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil ||
+		r.Count != int64(*largeKeys) {
 		t.Errorf("%v keys of %d after a new start: %v", r, *largeKeys, err)
 	}
 	checkPeakMemory(t, m, "started again")

@@ -29,7 +29,8 @@ func TestGrowAndShrink(t *testing.T) {
 		for _, name := range []string{"m1", "m2"} {
 			m := member.NewJoiningMember(t, name, engine, members)
 			id := member.AddLearner(t, c, m)
-			if _, err := c.MemberPromote(member.ContextWithTimeout(t, 10*time.Second), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+			if _, err := c.MemberPromote(member.ContextWithTimeout(t, 10*time.Second), id); !errors.Is(err,
+				rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 				t.Fatalf("promoting a learner that never started: %v", err)
 			}
 			m.Start()
@@ -81,7 +82,8 @@ func TestAddVoterBeforeItStarts(t *testing.T) {
 		if _, err := c.MemberAdd(member.ContextWithTimeout(t, 5*time.Second), []string{"http://127.0.0.1:1"}); err != nil {
 			t.Fatalf("adding a second member: %v", err)
 		}
-		if _, err := c.MemberAdd(member.ContextWithTimeout(t, 5*time.Second), []string{"http://127.0.0.1:2"}); !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+		if _, err := c.MemberAdd(member.ContextWithTimeout(t, 5*time.Second),
+			[]string{"http://127.0.0.1:2"}); !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Fatalf("adding a third member before the second started: %v", err)
 		}
 	})

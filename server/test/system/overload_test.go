@@ -92,7 +92,8 @@ func testOverload(t *testing.T, engine string, n int) {
 		return nil
 	})
 	for range *overloadStalled {
-		dialRaw(t, lead.ClientAddr).call(t, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("flood"), RangeEnd: []byte("flooe")}, true)
+		dialRaw(t, lead.ClientAddr).
+			call(t, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("flood"), RangeEnd: []byte("flooe")}, true)
 	}
 	checkLimitErrors(ctx, t, lead)
 	busy := probeLatency(ctx, t, members, *overloadFor)

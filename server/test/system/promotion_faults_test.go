@@ -200,7 +200,8 @@ func TestFaultsDuringMigration(t *testing.T) {
 
 	await := proxy.hold(t, stepSnapshot)
 	replicas := metastorepb.NewReplicasClient(member.Connect(t, replica...).ActiveConnection())
-	must(replicas.Start(member.ContextWithTimeout(t, time.Minute), &metastorepb.ReplicaStartRequest{Source: &metastorepb.ReplicaSource{Endpoints: proxy.urls}}))(t)
+	must(replicas.Start(member.ContextWithTimeout(t, time.Minute),
+		&metastorepb.ReplicaStartRequest{Source: &metastorepb.ReplicaSource{Endpoints: proxy.urls}}))(t)
 	startClients(onReplica)
 	killLeaders(await, "")
 	h.awaitResponses(100, "the replica", &onReplica.responses)
@@ -218,7 +219,8 @@ func TestFaultsDuringMigration(t *testing.T) {
 	h.awaitResponses(100, "the replica", &onReplica.responses)
 	h.verify(replica...)
 	member.RequireEqualKVHashes(t, replica)
-	if _, err := member.Connect(t, etcd...).Put(member.ContextWithTimeout(t, member.RequestTimeout), "x", ""); !errors.Is(err, rpctypes.ErrCorrupt) {
+	if _, err := member.Connect(t, etcd...).
+		Put(member.ContextWithTimeout(t, member.RequestTimeout), "x", ""); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("a put on the source returned %v", err)
 	}
 }

@@ -64,7 +64,9 @@ func (c *rawClient) call(t testing.TB, method string, req proto.Message, end boo
 	}
 	stream = c.next
 	c.next += 2
-	if err := c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: stream, BlockFragment: c.block.Bytes(), EndHeaders: true}); err != nil {
+	if err := c.framer.WriteHeaders(http2.HeadersFrameParam{
+		StreamID: stream, BlockFragment: c.block.Bytes(), EndHeaders: true,
+	}); err != nil {
 		t.Fatal(err)
 	}
 	c.send(t, stream, req, end)

@@ -29,7 +29,8 @@ func TestReplicaUnderLoad(t *testing.T) {
 	const objectBytes, quota, phase = 4096, "--quota-backend-bytes=8589934592", 30 * time.Second
 	etcd, m := member.StartEtcdCluster(t, 1, quota)[0], member.StartCluster(t, member.StorageEngines()[0], 1, quota)[0]
 	ctx, source, replica := member.ContextWithTimeout(t, time.Hour), member.Connect(t, etcd), member.Connect(t, m)
-	runBench(t, "get", etcd, fmt.Sprint("--key-space=", *replicaMiB<<20/objectBytes), fmt.Sprint("--value-size=", objectBytes), "--count=1", "--duration=10m")
+	runBench(t, "get", etcd, fmt.Sprint("--key-space=", *replicaMiB<<20/objectBytes),
+		fmt.Sprint("--value-size=", objectBytes), "--count=1", "--duration=10m")
 	began := time.Now()
 	mustReplica(t, m, "Following", "start", sourceFlag(etcd))
 	t.Logf("loaded %d MiB in %s", *replicaMiB, time.Since(began).Round(100*time.Millisecond))
@@ -61,7 +62,8 @@ func TestReplicaUnderLoad(t *testing.T) {
 	t.Logf("writes through the replica: %s", writeAtRate(t, replica, func() { time.Sleep(phase / 3) }))
 	began = time.Now()
 	t.Logf("writes during the promotion: %s", writeAtRate(t, replica, func() { mustReplica(t, m, "the source is fenced", "promote") }))
-	t.Logf("the promotion took %s; %s", time.Since(began).Round(100*time.Millisecond), regexp.MustCompile(`write-pause[^,}]*`).FindString(m.Output.String()))
+	t.Logf("the promotion took %s; %s", time.Since(began).Round(100*time.Millisecond),
+		regexp.MustCompile(`write-pause[^,}]*`).FindString(m.Output.String()))
 }
 
 // writeAtRate puts 5,000 values of 256 bytes per second until during returns. Each value starts with the time at
@@ -125,5 +127,6 @@ func (d *durations) String() string {
 	defer d.mu.Unlock()
 	slices.Sort(d.all)
 	n := len(d.all)
-	return fmt.Sprintf("%d, p50 %s, p99 %s, maximum %s; longest gap %s", n, d.all[n/2], d.all[n*99/100], d.all[n-1], d.maxGap.Round(time.Millisecond))
+	return fmt.Sprintf("%d, p50 %s, p99 %s, maximum %s; longest gap %s", n, d.all[n/2], d.all[n*99/100], d.all[n-1],
+		d.maxGap.Round(time.Millisecond))
 }

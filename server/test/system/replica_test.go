@@ -121,7 +121,8 @@ func TestReplicaMigratesFromEtcd(t *testing.T) {
 		}
 		for i := range 20 {
 			put := must(user.Put(ctx, "a/own", fmt.Sprint(i)))(t)
-			if got := must(user.Get(ctx, "a/own", clientv3.WithSerializable()))(t); got.Kvs[0].ModRevision != put.Header.Revision || got.Header.ClusterId != put.Header.ClusterId {
+			if got := must(user.Get(ctx, "a/own", clientv3.WithSerializable()))(t); got.Kvs[0].ModRevision != put.Header.Revision ||
+				got.Header.ClusterId != put.Header.ClusterId {
 				t.Fatalf("read %v after %v", got, put)
 			}
 		}
@@ -203,7 +204,8 @@ func TestReplicaRefusesAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	certs, tlsURL := member.WriteCerts(t, "server", "root"), "https://"+freeport.On("127.0.0.1")
 	file := func(name string) string { return filepath.Join(certs, name) }
-	etcd := member.NewEtcdCluster(t, 1, "--bcrypt-cost=4", "--cert-file="+file("server.pem"), "--key-file="+file("server.key"), "--trusted-ca-file="+file("ca.pem"), "--client-cert-auth")[0]
+	etcd := member.NewEtcdCluster(t, 1, "--bcrypt-cost=4", "--cert-file="+file("server.pem"),
+		"--key-file="+file("server.key"), "--trusted-ca-file="+file("ca.pem"), "--client-cert-auth")[0]
 	etcd.Flags = append(etcd.Flags, "--listen-client-urls="+etcd.ClientURL()+","+tlsURL)
 	member.StartAll([]*member.Member{etcd})
 	m := startWithKeyspaces(t, member.StorageEngines()[0], "tls")
@@ -223,14 +225,19 @@ func TestReplicaRefusesAndChangesNothing(t *testing.T) {
 	mustRefuse(t, m, "exceed the quota of 500000 bytes", "start", "small", sourceFlag(etcd), root)
 	must(connectVia(t, keyspaceURL(t, m, "small"), m.ClientAddr).Put(ctx, "still", "writable"))(t)
 	rev := must(c.Put(ctx, "mine", ""))(t).Header.Revision
-	mustRefuse(t, m, fmt.Sprint("it has 1 keys, 0 leases, and 0 users and roles; to replace them, stop its clients and discard its data at revision ", rev), "start", sourceFlag(etcd), root)
+	mustRefuse(t, m,
+		fmt.Sprint(
+			"it has 1 keys, 0 leases, and 0 users and roles; to replace them, stop its clients and discard its data at revision ", rev),
+		"start", sourceFlag(etcd), root)
 	mustRefuse(t, m, "it has 1 keys", "start", sourceFlag(etcd), root, "--discard-data-at-revision=1")
 	if must(c.Get(ctx, "mine"))(t).Count != 1 {
 		t.Fatal("a refused start has changed the data")
 	}
 
 	// The common name of a client certificate also authenticates a replica.
-	overTLS := []string{"start", "tls", "--source-endpoints=" + tlsURL, "--source-cert=" + file("root.pem"), "--source-key=" + file("root.key")}
+	overTLS := []string{
+		"start", "tls", "--source-endpoints=" + tlsURL, "--source-cert=" + file("root.pem"), "--source-key=" + file("root.key"),
+	}
 	mustRefuse(t, m, "certificate signed by unknown authority", overTLS...)
 	mustReplica(t, m, "Following", append(overTLS, "--source-cacert="+file("ca.pem"))...)
 

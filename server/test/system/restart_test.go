@@ -153,7 +153,8 @@ func writeBytes(t *testing.T, c *clientv3.Client, sizeBytes int) {
 			r, value := rand.NewChaCha8([32]byte{byte(i)}), make([]byte, valueBytes)
 			for n := range sizeBytes / clients / valueBytes {
 				_, _ = r.Read(value) // Read never fails. Random values are incompressible.
-				if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout), fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
+				if _, err := c.Put(member.ContextWithTimeout(t, member.RequestTimeout),
+					fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
 					t.Errorf("put %d of client %d: %v", n, i, err)
 					return
 				}

@@ -114,7 +114,8 @@ func testSlowDisk(t *testing.T, h *history, members []*member.Member, m *member.
 		v.thaw()
 		time.Sleep(stallGap)
 	}
-	t.Logf("the disk of %s stalls for %s of each %s: elsewhere %s, at it %s", who, shortStall, shortStall+stallGap, h.latencySummary(rest...), h.latencySummary(m))
+	t.Logf("the disk of %s stalls for %s of each %s: elsewhere %s, at it %s", who, shortStall, shortStall+stallGap,
+		h.latencySummary(rest...), h.latencySummary(m))
 	h.nextRound()
 	h.awaitProgressAt(20, members...)
 }

@@ -44,7 +44,8 @@ func testSmallVolume(t *testing.T, engine string, megabytes int) {
 		f.put("first", "1")
 		f.put("deleted", "1")
 		f.fill(round)
-		t.Logf("%s, round %d: NOSPACE after %d MiB of puts, at least %d MiB of %d were free", engine, round, f.bytes.Swap(0)>>20, lowest.Load()>>20, megabytes)
+		t.Logf("%s, round %d: NOSPACE after %d MiB of puts, at least %d MiB of %d were free", engine, round,
+			f.bytes.Swap(0)>>20, lowest.Load()>>20, megabytes)
 		f.checkNoSpaceMode()
 		if round == 1 { // Restart while the volume is at its fullest.
 			m.Kill()
@@ -108,7 +109,8 @@ func (f *filler) fill(round int) {
 			r, value := rand.NewChaCha8([32]byte{byte(i), byte(round)}), make([]byte, valueBytes)
 			for n, refused := 0, 0; refused < refusals; n++ {
 				_, _ = r.Read(value) // Read never fails.
-				_, err := f.c.Put(member.ContextWithTimeout(f.t, member.RequestTimeout), fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
+				_, err := f.c.Put(member.ContextWithTimeout(f.t, member.RequestTimeout),
+					fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
 				switch {
 				case err == nil:
 					f.bytes.Add(valueBytes)

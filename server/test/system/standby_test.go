@@ -69,14 +69,16 @@ func TestStandbyFollowsAllKeyspaces(t *testing.T) {
 		keyspaceCommand(t, west, "move", "a", group)
 	}
 	writeHistory(t, westA, "forwarded/")
-	if metrics := member.HTTPGet(t, west.ClientURL()+"/metrics"); !strings.Contains(metrics, `metastore_keyspace_replica_lag_seconds{keyspace="late"}`) {
+	if metrics := member.HTTPGet(t, west.ClientURL()+"/metrics"); !strings.Contains(metrics,
+		`metastore_keyspace_replica_lag_seconds{keyspace="late"}`) {
 		t.Error("the metrics lack the lag")
 	}
 
 	mustReplica(t, west, "the source is fenced", "promote")
 	for _, c := range []*clientv3.Client{eastDefault, eastA} {
 		_, putErr := c.Put(ctx, "forgotten", "")
-		if _, getErr := c.Get(ctx, "forgotten"); !strings.Contains(fmt.Sprint(putErr), "fenced") || !strings.Contains(fmt.Sprint(getErr), "fenced") {
+		if _, getErr := c.Get(ctx, "forgotten"); !strings.Contains(fmt.Sprint(putErr), "fenced") ||
+			!strings.Contains(fmt.Sprint(getErr), "fenced") {
 			t.Fatalf("the fenced source returned %v and %v", putErr, getErr)
 		}
 	}
@@ -110,7 +112,8 @@ func TestStandbyFollowsAllKeyspaces(t *testing.T) {
 	events := westA.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	<-events
 	mustRefuse(t, west, "force the promotion", "promote")
-	mustReplica(t, west, fmt.Sprintf("promoted by force at revision %d; writes that the source acknowledged after", rev), "promote", "--force")
+	mustReplica(t, west, fmt.Sprintf("promoted by force at revision %d; writes that the source acknowledged after", rev),
+		"promote", "--force")
 	if r := <-events; r.CompactRevision < 1e9 {
 		t.Fatalf("a watcher got %v instead of a compaction", r)
 	}
@@ -153,7 +156,8 @@ func TestKeyspaceHeaderRequiresAdministrator(t *testing.T) {
 	ctx := member.ContextWithTimeout(t, time.Minute)
 	must(a.Put(ctx, "a/secret", ""))(t)
 	member.EnableAuth(t, a)
-	viaGateway := must(http.NewRequestWithContext(ctx, http.MethodPost, m.ClientURL()+"/v3/kv/range", strings.NewReader(`{"key": "YS9zZWNyZXQ="}`)))(t)
+	viaGateway := must(http.NewRequestWithContext(ctx, http.MethodPost, m.ClientURL()+"/v3/kv/range",
+		strings.NewReader(`{"key": "YS9zZWNyZXQ="}`)))(t)
 	viaGateway.Header.Set("Grpc-Metadata-"+metastorepb.KeyspaceHeader, "a")
 	if r := must(http.DefaultClient.Do(viaGateway))(t); r.Body.Close() != nil || r.StatusCode != http.StatusForbidden {
 		t.Errorf("the gateway returned %s", r.Status)
@@ -161,7 +165,8 @@ func TestKeyspaceHeaderRequiresAdministrator(t *testing.T) {
 	member.EnableAuth(t, member.Connect(t, m))
 	toA := metadata.AppendToOutgoingContext(ctx, metastorepb.KeyspaceHeader, "a")
 	for name, c := range map[string]*clientv3.Client{
-		"anonymous": member.Connect(t, m), "user": member.ConnectAs(t, "user", "secret", m), "tenant": connectToKeyspace(t, m, "b"), "own endpoint": a,
+		"anonymous": member.Connect(t, m), "user": member.ConnectAs(t, "user", "secret", m),
+		"tenant": connectToKeyspace(t, m, "b"), "own endpoint": a,
 	} {
 		if r, err := c.Get(toA, "a/secret"); err == nil {
 			t.Errorf("%s read %v", name, r)
@@ -170,7 +175,8 @@ func TestKeyspaceHeaderRequiresAdministrator(t *testing.T) {
 		if err == nil {
 			_, err = stream.Recv()
 		}
-		if status.Code(err) != codes.PermissionDenied && !errors.Is(err, rpctypes.ErrPermissionDenied) && !errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+		if status.Code(err) != codes.PermissionDenied && !errors.Is(err, rpctypes.ErrPermissionDenied) &&
+			!errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 			t.Errorf("the watch of %s ended with %v", name, err)
 		}
 	}

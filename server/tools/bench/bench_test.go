@@ -122,7 +122,8 @@ func testScenarios(t *testing.T, client string) {
 		t.Run(c.scenario+c.flags, func(t *testing.T) {
 			t.Parallel()
 			addr := startMember(t)
-			flags := append([]string{"--endpoints=" + addr, "--client=" + client, "--key-space=1000", "--duration=1m"}, strings.Fields(c.flags)...)
+			flags := append([]string{"--endpoints=" + addr, "--client=" + client, "--key-space=1000", "--duration=1m"},
+				strings.Fields(c.flags)...)
 			withServerUsage := runtime.GOOS == "linux"
 			if withServerUsage {
 				flags = append(flags, fmt.Sprint("--server-pid=", os.Getpid()))
@@ -131,7 +132,8 @@ func testScenarios(t *testing.T, client string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if p.TotalStats.OperationCount != c.operations || p.TotalStats.P50Micros <= 0 || p.TotalStats.MaxMicros < p.TotalStats.P99Micros {
+			if p.TotalStats.OperationCount != c.operations || p.TotalStats.P50Micros <= 0 ||
+				p.TotalStats.MaxMicros < p.TotalStats.P99Micros {
 				t.Errorf("%d operations expected, got %+v", c.operations, p.TotalStats)
 			}
 			if p.ClientCPUMicrosPerOp <= 0 || withServerUsage && p.ServerUsage.RSSBytes <= 0 {
@@ -165,7 +167,8 @@ func TestRate(t *testing.T) {
 		// Only one put is in flight at a time. So the latencies of 25 puts can add up to more than the run's
 		// duration only if they include the time for which each put was delayed.
 		if err != nil || 25*report.TotalStats.P50Micros < 1e6*report.DurationSeconds {
-			t.Fatalf("%s: %v, half of 50 puts took %g µs or more, the run took %g s", client, err, report.TotalStats.P50Micros, report.DurationSeconds)
+			t.Fatalf("%s: %v, half of 50 puts took %g µs or more, the run took %g s", client, err,
+				report.TotalStats.P50Micros, report.DurationSeconds)
 		}
 	}
 }
@@ -228,7 +231,8 @@ func TestHostName(t *testing.T) {
 		if _, err := runScenario(t, "put", "--endpoints="+addr, "--client="+client, "--count=10", "--host-name=a.stores.test"); err != nil {
 			t.Errorf("%s: %v", client, err)
 		}
-		if _, err := runScenario(t, "put", "--endpoints="+addr, "--client="+client, "--count=10", "--host-name=b.stores.test"); err == nil || !strings.Contains(err.Error(), `keyspace "b" not found`) {
+		if _, err := runScenario(t, "put", "--endpoints="+addr, "--client="+client, "--count=10",
+			"--host-name=b.stores.test"); err == nil || !strings.Contains(err.Error(), `keyspace "b" not found`) {
 			t.Errorf("%s: a keyspace that is not there: %v", client, err)
 		}
 	}

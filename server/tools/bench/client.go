@@ -104,7 +104,9 @@ func dialGRPC(ctx context.Context, endpoint, authority string, tls *tls.Config) 
 	return grpcClient{c, c.ActiveConnection()}, nil
 }
 
-var unlimitedCallOptions = []grpc.CallOption{grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.WaitForReady(true)}
+var unlimitedCallOptions = []grpc.CallOption{
+	grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.WaitForReady(true),
+}
 
 func (c grpcClient) Invoke(ctx context.Context, method string, request, reply proto.Message) error {
 	return c.conn.Invoke(ctx, method, request, reply, unlimitedCallOptions...)

@@ -64,17 +64,20 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 		"distributed round-robin. https:// enables TLS.")
 	fs.StringVar(&c.KeyspaceHostName, "host-name", "", "Host name of the keyspace to benchmark. It is sent as the HTTP/2 "+
 		":authority header; connections still go to --endpoints.")
-	fs.StringVar(&c.ClientKind, "client", ClientKindLean, "gRPC client implementation: lean (built-in, with low CPU overhead) or grpc (etcd's Go client).")
+	fs.StringVar(&c.ClientKind, "client", ClientKindLean,
+		"gRPC client implementation: lean (built-in, with low CPU overhead) or grpc (etcd's Go client).")
 	fs.IntVar(&c.ConnectionCount, "connections", 1, "Number of connections.")
 	fs.IntVar(&c.InFlightRequests, "in-flight", 64, "Number of concurrent requests, across all connections.")
-	fs.IntVar(&c.RequestsPerSecond, "rate", 0, "Target requests per second, across all connections; 0 is unlimited. If slow responses delay a "+
-		"request, the delay is included in its latency.")
+	fs.IntVar(&c.RequestsPerSecond, "rate", 0,
+		"Target requests per second, across all connections; 0 is unlimited. If slow responses delay a "+
+			"request, the delay is included in its latency.")
 	fs.Int64Var(&c.OperationCount, "count", 0, "Number of operations to measure; 0 runs for the whole --duration.")
 	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "Duration of the measurement. With --count, this is the maximum duration.")
 	fs.DurationVar(&c.ResponseTimeout, "timeout", 30*time.Second, "Abort the run after this long without any response.")
 	fs.BoolVar(&c.AllowErrors, "allow-errors", false, "Exit successfully even if operations fail. Errors are still counted.")
 	fs.Uint64Var(&c.Seed, "seed", 1, "Seed for the random keys, values and request order.")
-	fs.IntSliceVar(&c.ServerPIDs, "server-pid", nil, "Comma-separated process IDs of local members, to measure their CPU time, memory and disk writes.")
+	fs.IntSliceVar(&c.ServerPIDs, "server-pid", nil,
+		"Comma-separated process IDs of local members, to measure their CPU time, memory and disk writes.")
 	fs.StringVar(&c.TLS.CertFile, "cert", "", "Client certificate file.")
 	fs.StringVar(&c.TLS.KeyFile, "key", "", "Private key file of the client certificate.")
 	fs.StringVar(&c.TLS.TrustedCAFile, "cacert", "", "CA bundle for verifying the server's certificate.")
@@ -175,7 +178,8 @@ func (c *Config) Validate() error {
 		return invalidFlagError("timeout", c.ResponseTimeout, "a positive duration")
 	}
 	if need := len(c.KeyPrefix) + decimalDigitCount(c.DistinctKeyCount); c.KeySizeBytes < need {
-		return invalidFlagError("key-size", c.KeySizeBytes, fmt.Sprintf("%d to 65536 with --prefix=%s and --key-space=%d", need, c.KeyPrefix, c.DistinctKeyCount))
+		return invalidFlagError("key-size", c.KeySizeBytes,
+			fmt.Sprintf("%d to 65536 with --prefix=%s and --key-space=%d", need, c.KeyPrefix, c.DistinctKeyCount))
 	}
 	if c.KeyPrefix == "" {
 		return invalidFlagError("prefix", `""`, "at least one byte long")

@@ -57,7 +57,10 @@ func (f *watchFanOutScenario) prepare(ctx context.Context, rec *latencyRecorder)
 	lists := make([][]*watcher, c.WatchStreamCount)
 	for i := range c.WatcherCount {
 		key := i % c.WatchedKeyCount
-		one := &watcher{keyIndex: key, latencyShard: rec.shardForWorker(i % c.WatchStreamCount), request: &pb.WatchCreateRequest{Key: f.run.dataset.appendKey(nil, key)}}
+		one := &watcher{
+			keyIndex: key, latencyShard: rec.shardForWorker(i % c.WatchStreamCount),
+			request: &pb.WatchCreateRequest{Key: f.run.dataset.appendKey(nil, key)},
+		}
 		lists[i%c.WatchStreamCount] = append(lists[i%c.WatchStreamCount], one)
 	}
 	f.watches.onEvent = f.onEvent

@@ -301,7 +301,9 @@ func testWrongReplies(t *testing.T, selected func(scenario string) bool) {
 				}
 				return nil
 			})
-			flags := append([]string{"--endpoints=" + proxy, "--duration=1m", "--key-space=500", "--count=400", "--in-flight=8"}, strings.Fields(c.flags)...)
+			flags := append([]string{
+				"--endpoints=" + proxy, "--duration=1m", "--key-space=500", "--count=400", "--in-flight=8",
+			}, strings.Fields(c.flags)...)
 			_, err := runScenario(t, c.scenario, flags...)
 			if !planted.Load() {
 				t.Fatal("nothing was changed")
@@ -328,7 +330,8 @@ func TestWatchersOfALaggingMember(t *testing.T) {
 		}
 		return request
 	}, func(proto.Message) error { return nil })
-	if _, err := runScenario(t, "kubernetes", "--endpoints="+proxy, "--duration=1m", "--key-space=500", "--count=400", "--in-flight=8"); err != nil {
+	if _, err := runScenario(t, "kubernetes", "--endpoints="+proxy, "--duration=1m", "--key-space=500", "--count=400",
+		"--in-flight=8"); err != nil {
 		t.Error(err)
 	}
 }

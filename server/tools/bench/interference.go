@@ -40,7 +40,9 @@ var backgroundScenarioOpKindNames = []string{"put beside", "put alone"}
 
 // measureBackgroundTaskImpact measures write latency twice: first with no other load, and then while the function
 // background runs. It stops background by closing quit.
-func (r *benchmarkRun) measureBackgroundTaskImpact(ctx context.Context, rec *latencyRecorder, name string, background func(quit chan struct{}) error) ([]ScenarioMetric, error) {
+func (r *benchmarkRun) measureBackgroundTaskImpact(
+	ctx context.Context, rec *latencyRecorder, name string, background func(quit chan struct{}) error,
+) ([]ScenarioMetric, error) {
 	half := func(kind int) error {
 		l := r.newLatencyRecordingLoop(putWorkloadWithOpKind{putWorkload{r}, kind}, rec)
 		l.maxOperations = (r.config.OperationCount + 1) / 2
@@ -173,7 +175,8 @@ func (g *watchLagScenario) prepare(ctx context.Context, _ *latencyRecorder) erro
 		g.run.workerClients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &after))
 	g.watchStartRev, g.catchUpTargetRev = before.Header.GetRevision()+1, after.Header.GetRevision()
 	if err == nil && g.catchUpTargetRev-g.watchStartRev+1 != int64(c.WatcherLagRevisions) {
-		return newBadResponseError("%d writes created %d revisions; is another client writing?", c.WatcherLagRevisions, g.catchUpTargetRev-g.watchStartRev+1)
+		return newBadResponseError("%d writes created %d revisions; is another client writing?", c.WatcherLagRevisions,
+			g.catchUpTargetRev-g.watchStartRev+1)
 	}
 	return err
 }

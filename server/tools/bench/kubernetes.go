@@ -66,7 +66,9 @@ func (k *kubernetesScenario) prepare(ctx context.Context, _ *latencyRecorder) er
 	}
 	k.objectCount = c.DistinctKeyCount - c.InFlightRequests
 	k.tempKeyModRevByWorker = make([]int64, c.InFlightRequests)
-	stale := &pb.DeleteRangeRequest{Key: k.run.dataset.appendKey(nil, k.objectCount), RangeEnd: k.run.dataset.appendKey(nil, c.DistinctKeyCount)}
+	stale := &pb.DeleteRangeRequest{
+		Key: k.run.dataset.appendKey(nil, k.objectCount), RangeEnd: k.run.dataset.appendKey(nil, c.DistinctKeyCount),
+	}
 	if err := k.run.workerClients[0].Invoke(ctx, pb.KV_DeleteRange_FullMethodName, stale, &pb.DeleteRangeResponse{}); err != nil {
 		return err
 	}
@@ -110,10 +112,15 @@ func (k *kubernetesScenario) prepareNextRequest(s *worker) bool {
 		k.prepareRange(s, &pb.RangeRequest{Key: s.keyBuf})
 	case p < createDeleteOpPercent+getOpPercent+listOpPercent:
 		s.opKind, s.keyIndex = opKindList, s.rng.IntN(k.objectCount)
-		k.prepareRange(s, &pb.RangeRequest{Key: k.run.dataset.appendKey(nil, s.keyIndex), RangeEnd: k.run.dataset.appendKey(nil, k.objectCount), Limit: kubernetesListPageSize})
+		k.prepareRange(s, &pb.RangeRequest{
+			Key: k.run.dataset.appendKey(nil, s.keyIndex), RangeEnd: k.run.dataset.appendKey(nil, k.objectCount),
+			Limit: kubernetesListPageSize,
+		})
 	case p < createDeleteOpPercent+getOpPercent+listOpPercent+countKeysOpPercent:
 		s.opKind = opKindCountKeys
-		k.prepareRange(s, &pb.RangeRequest{Key: k.run.dataset.keyPrefix, RangeEnd: k.run.dataset.appendKey(nil, k.objectCount), CountOnly: true})
+		k.prepareRange(s, &pb.RangeRequest{
+			Key: k.run.dataset.keyPrefix, RangeEnd: k.run.dataset.appendKey(nil, k.objectCount), CountOnly: true,
+		})
 	default:
 		s.opKind = opKindUpdate
 		k.run.pickKeyOwnedByWorker(s, k.objectCount)
@@ -130,7 +137,9 @@ func (k *kubernetesScenario) prepareCreateOrDelete(s *worker) {
 	s.keyIndex = k.objectCount + s.id
 	s.keyBuf = k.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 	revision := k.tempKeyModRevByWorker[s.id]
-	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: k.run.dataset.valueForNthWrite(s.keyIndex, 0)}}}
+	op := &pb.RequestOp{
+		Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: k.run.dataset.valueForNthWrite(s.keyIndex, 0)}},
+	}
 	if s.opKind = opKindCreate; revision > 0 {
 		s.opKind = opKindDelete
 		op = &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: s.keyBuf}}}

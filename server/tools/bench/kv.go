@@ -22,13 +22,18 @@ func kvScenarios() []Scenario {
 				return []func(*pflag.FlagSet){c.addKeyOrderFlags, c.addReadFlags}
 			},
 			newRunner: func(r *benchmarkRun) scenarioRunner {
-				return &closedLoopScenario{run: r, workload: getWorkload{r}, opKindNames: []string{"get"}, preloadKeyCount: r.config.DistinctKeyCount}
+				return &closedLoopScenario{
+					run: r, workload: getWorkload{r}, opKindNames: []string{"get"}, preloadKeyCount: r.config.DistinctKeyCount,
+				}
 			},
 		},
 		{
 			Name: "delete", ShortHelp: "Delete single keys until none is left",
 			newRunner: func(r *benchmarkRun) scenarioRunner {
-				return &closedLoopScenario{run: r, workload: deleteWorkload{r}, opKindNames: []string{"delete"}, preloadKeyCount: r.config.DistinctKeyCount, maxOperations: int64(r.config.DistinctKeyCount)}
+				return &closedLoopScenario{
+					run: r, workload: deleteWorkload{r}, opKindNames: []string{"delete"},
+					preloadKeyCount: r.config.DistinctKeyCount, maxOperations: int64(r.config.DistinctKeyCount),
+				}
 			},
 		},
 	}
@@ -139,7 +144,9 @@ func (r *benchmarkRun) preloadKeys(ctx context.Context, n int) error {
 		return nil
 	}
 	r.modRevByKeyIndex = make([]int64, n)
-	f := preloadWorkload{run: r, keyCount: n, keysPerTxn: max(1, min(preloadBatchKeys, preloadBatchBytes/(r.config.KeySizeBytes+r.config.ValueSizeBytes)))}
+	f := preloadWorkload{
+		run: r, keyCount: n, keysPerTxn: max(1, min(preloadBatchKeys, preloadBatchBytes/(r.config.KeySizeBytes+r.config.ValueSizeBytes))),
+	}
 	l := &workloadLoop{workload: f, errorCounter: &r.errorCounter, maxOperations: int64((n + f.keysPerTxn - 1) / f.keysPerTxn)}
 	return r.runLoop(ctx, l, preloadWorkerCount)
 }

@@ -16,7 +16,10 @@ func leaseScenarios() []Scenario {
 			Name: "lease-grant", ShortHelp: "Grant leases",
 			addFlagFuncs: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.newAddTTLFlagFunc(60)} },
 			newRunner: func(r *benchmarkRun) scenarioRunner {
-				return &closedLoopScenario{run: r, workload: leaseGrantWorkload{run: r, nextTTLSeconds: func() int64 { return r.config.LeaseTTLSeconds }}, opKindNames: []string{"grant"}}
+				return &closedLoopScenario{
+					run: r, workload: leaseGrantWorkload{run: r, nextTTLSeconds: func() int64 { return r.config.LeaseTTLSeconds }},
+					opKindNames: []string{"grant"},
+				}
 			},
 		},
 		{
@@ -93,7 +96,9 @@ func (n *leaseKeepAliveScenario) prepare(ctx context.Context, _ *latencyRecorder
 		return invalidFlagError("leases", n.run.config.LeaseCount, "at least 1")
 	}
 	ttl := func() int64 { return n.run.config.LeaseTTLSeconds }
-	return n.run.grantAllLeases(ctx, leaseGrantWorkload{run: n.run, nextTTLSeconds: ttl, onGranted: func(s *worker, id, _ int64) { n.leaseIDs[s.opSequenceNumber] = id }})
+	return n.run.grantAllLeases(ctx, leaseGrantWorkload{
+		run: n.run, nextTTLSeconds: ttl, onGranted: func(s *worker, id, _ int64) { n.leaseIDs[s.opSequenceNumber] = id },
+	})
 }
 
 func (n *leaseKeepAliveScenario) close() {
@@ -174,12 +179,16 @@ func (x *leaseExpiryScenario) prepare(ctx context.Context, rec *latencyRecorder)
 	remainingTTL := func() int64 { return max(1, int64((time.Until(x.targetExpiryTime)+time.Second-1)/time.Second)) }
 	granted := func(s *worker, id, ttl int64) {
 		lifetime := time.Duration(ttl) * time.Second
-		x.leaseIDs[s.opSequenceNumber], x.earliestExpiryTimes[s.opSequenceNumber], x.expectedExpiryTimes[s.opSequenceNumber] = id, s.requestStartTime.Add(lifetime), time.Now().Add(lifetime)
+		x.leaseIDs[s.opSequenceNumber], x.earliestExpiryTimes[s.opSequenceNumber], x.expectedExpiryTimes[s.opSequenceNumber] =
+			id, s.requestStartTime.Add(lifetime), time.Now().Add(lifetime)
 	}
-	attach := &workloadLoop{workload: leasedPutWorkload{putWorkload{x.run}, x.leaseIDs}, errorCounter: &x.run.errorCounter, maxOperations: int64(c.LeaseCount)}
+	attach := &workloadLoop{
+		workload: leasedPutWorkload{putWorkload{x.run}, x.leaseIDs}, errorCounter: &x.run.errorCounter, maxOperations: int64(c.LeaseCount),
+	}
 	x.watches.onEvent = x.onEvent
 	everything := &pb.WatchCreateRequest{
-		Key: x.run.dataset.keyPrefix, RangeEnd: x.run.dataset.rangeEnd(), Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
+		Key: x.run.dataset.keyPrefix, RangeEnd: x.run.dataset.rangeEnd(),
+		Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
 	}
 	x.watches.addExpectedEvents(c.LeaseCount)
 	err := errors.Join(x.run.grantAllLeases(ctx, leaseGrantWorkload{run: x.run, nextTTLSeconds: remainingTTL, onGranted: granted}),
@@ -264,7 +273,8 @@ func (a leasedPutWorkload) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	s.keyIndex = int(s.opSequenceNumber)
 	s.keyBuf = a.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
-	c.request.Key, c.request.Value, c.request.Lease = s.keyBuf, a.run.dataset.valueForNthWrite(s.keyIndex, 0), a.leaseIDs[s.opSequenceNumber]
+	c.request.Key, c.request.Value, c.request.Lease =
+		s.keyBuf, a.run.dataset.valueForNthWrite(s.keyIndex, 0), a.leaseIDs[s.opSequenceNumber]
 	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }

@@ -122,7 +122,10 @@ func (r *benchmarkRun) runLoop(ctx context.Context, l *workloadLoop, n int) erro
 	var workers sync.WaitGroup
 	workers.Add(n)
 	for i := range n {
-		s := &worker{ctx: ctx, loop: l, client: r.workerClients[i%len(r.workerClients)], id: i, rng: rand.New(rand.NewPCG(r.config.Seed, uint64(i)+1))}
+		s := &worker{
+			ctx: ctx, loop: l, client: r.workerClients[i%len(r.workerClients)], id: i,
+			rng: rand.New(rand.NewPCG(r.config.Seed, uint64(i)+1)),
+		}
 		if l.recorder != nil {
 			s.latencyShard = l.recorder.shardForWorker(i)
 		}

@@ -25,9 +25,11 @@ const (
 // WriteSVGPlot writes an SVG: latency by percentile, and throughput and p99 over time.
 func (p *Report) WriteSVGPlot(out io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", svgWidth, svgHeight)
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n",
+		svgWidth, svgHeight)
 	fmt.Fprintf(&b, `<rect width="100%%" height="100%%" fill="white"/>`+"\n")
-	title := fmt.Sprintf("%s: %.0f/s, p50 %s, p99 %s", p.ScenarioName, p.TotalStats.OpsPerSecond, formatMicros(p.TotalStats.P50Micros), formatMicros(p.TotalStats.P99Micros))
+	title := fmt.Sprintf("%s: %.0f/s, p50 %s, p99 %s", p.ScenarioName, p.TotalStats.OpsPerSecond,
+		formatMicros(p.TotalStats.P50Micros), formatMicros(p.TotalStats.P99Micros))
 	drawText(&b, plotMarginLeft, 22, "start", title)
 	p.plotPercentiles(&b, plotMarginTop)
 	p.plotTimeSeries(&b, plotMarginTop+plotHeight+plotGapPixels)
@@ -98,7 +100,8 @@ func (p *Report) plotTimeSeries(b *strings.Builder, top float64) {
 
 func drawAxes(b *strings.Builder, top float64, title string) {
 	drawText(b, plotMarginLeft, top-8, "start", title)
-	fmt.Fprintf(b, `<rect x="%d" y="%.0f" width="%d" height="%d" fill="none" stroke="#888"/>`+"\n", plotMarginLeft, top, plotWidth, plotHeight)
+	fmt.Fprintf(b, `<rect x="%d" y="%.0f" width="%d" height="%d" fill="none" stroke="#888"/>`+"\n", plotMarginLeft,
+		top, plotWidth, plotHeight)
 }
 
 func drawText(b *strings.Builder, x, y float64, anchor, s string) {

@@ -96,7 +96,8 @@ func (r *latencyRecorder) finishReportingInterval() IntervalStats {
 	last := IntervalStats{
 		ElapsedSeconds: now.Sub(r.startTime).Seconds(), OperationCount: n,
 		OpsPerSecond: float64(n) / max(now.Sub(r.intervalStartTime).Seconds(), 1e-6),
-		P50Micros:    nanosToMicros(r.intervalHistogram.ValueAtQuantile(50)), P99Micros: nanosToMicros(r.intervalHistogram.ValueAtQuantile(99)),
+		P50Micros:    nanosToMicros(r.intervalHistogram.ValueAtQuantile(50)),
+		P99Micros:    nanosToMicros(r.intervalHistogram.ValueAtQuantile(99)),
 	}
 	r.intervalStartTime = now
 	r.completedIntervals = append(r.completedIntervals, last)

@@ -89,14 +89,17 @@ type IntervalStats struct {
 
 // plottedPercentiles lists the percentiles that the latency plot shows. They are spaced more closely near
 // 100, to show the tail latency.
-var plottedPercentiles = []float64{0, 5, 10, 20, 30, 40, 50, 60, 70, 75, 80, 85, 90, 92.5, 95, 97, 98, 99, 99.5, 99.9, 99.95, 99.99, 99.999, 100}
+var plottedPercentiles = []float64{
+	0, 5, 10, 20, 30, 40, 50, 60, 70, 75, 80, 85, 90, 92.5, 95, 97, 98, 99, 99.5, 99.9, 99.95, 99.99, 99.999, 100,
+}
 
 func (r *benchmarkRun) buildReport(name string, rec *latencyRecorder, totalKinds int, before, after resourceUsage) *Report {
 	c := r.config
 	seconds := after.sampledAt.Sub(before.sampledAt).Seconds()
 	total := rec.mergedHistogram(0, totalKinds)
 	p := &Report{
-		ScenarioName: name, ClientKind: c.ClientKind, StartTime: before.sampledAt.UTC(), ConnectionCount: c.ConnectionCount, InFlightRequests: c.InFlightRequests, TargetRequestsPerSecond: c.RequestsPerSecond,
+		ScenarioName: name, ClientKind: c.ClientKind, StartTime: before.sampledAt.UTC(),
+		ConnectionCount: c.ConnectionCount, InFlightRequests: c.InFlightRequests, TargetRequestsPerSecond: c.RequestsPerSecond,
 		KeySizeBytes: c.KeySizeBytes, ValueSizeBytes: c.ValueSizeBytes, DistinctKeyCount: c.DistinctKeyCount, Seed: c.Seed,
 		DurationSeconds: seconds, ErrorCountByMessage: maps.Clone(r.errorCounter.countByMessage), IntervalSeries: rec.completedIntervals,
 		TotalStats: newOperationStats("all", total, seconds),
@@ -128,7 +131,8 @@ func newOperationStats(name string, h *hdrhistogram.Histogram, seconds float64) 
 	at := func(q float64) float64 { return nanosToMicros(h.ValueAtQuantile(q)) }
 	return OperationStats{
 		Name: name, OperationCount: h.TotalCount(), OpsPerSecond: float64(h.TotalCount()) / max(seconds, 1e-6),
-		MeanMicros: h.Mean() / 1000, P50Micros: at(50), P90Micros: at(90), P99Micros: at(99), P999Micros: at(99.9), MaxMicros: nanosToMicros(h.Max()),
+		MeanMicros: h.Mean() / 1000, P50Micros: at(50), P90Micros: at(90), P99Micros: at(99), P999Micros: at(99.9),
+		MaxMicros: nanosToMicros(h.Max()),
 	}
 }
 
@@ -138,7 +142,8 @@ func (p *Report) PrintTable(out io.Writer) error {
 	fmt.Fprintln(w, "\toperations\tops/s\tmean\tp50\tp90\tp99\tp99.9\tmax\t")
 	for _, k := range append([]OperationStats{p.TotalStats}, p.StatsByOpKind...) {
 		fmt.Fprintf(w, "%s\t%d\t%.0f\t%s\t%s\t%s\t%s\t%s\t%s\t\n", k.Name, k.OperationCount, k.OpsPerSecond,
-			formatMicros(k.MeanMicros), formatMicros(k.P50Micros), formatMicros(k.P90Micros), formatMicros(k.P99Micros), formatMicros(k.P999Micros), formatMicros(k.MaxMicros))
+			formatMicros(k.MeanMicros), formatMicros(k.P50Micros), formatMicros(k.P90Micros),
+			formatMicros(k.P99Micros), formatMicros(k.P999Micros), formatMicros(k.MaxMicros))
 	}
 	if err := w.Flush(); err != nil { // Flush also reports the errors of the earlier writes.
 		return err
@@ -147,7 +152,8 @@ func (p *Report) PrintTable(out io.Writer) error {
 	w = tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	line := func(name, format string, args ...any) { fmt.Fprintf(w, name+":\t"+format+"\n", args...) }
 	line("load", "%s with the %s client, %d in flight, %d connections, %d keys of %d bytes, values of %d bytes, %.1f s",
-		p.ScenarioName, p.ClientKind, p.InFlightRequests, p.ConnectionCount, p.DistinctKeyCount, p.KeySizeBytes, p.ValueSizeBytes, p.DurationSeconds)
+		p.ScenarioName, p.ClientKind, p.InFlightRequests, p.ConnectionCount, p.DistinctKeyCount, p.KeySizeBytes,
+		p.ValueSizeBytes, p.DurationSeconds)
 	line("client CPU", "%.1f µs per operation", p.ClientCPUMicrosPerOp)
 	if s := p.ServerUsage; s != nil {
 		line("server CPU", "%.1f µs per operation, %.2f s in total", s.CPUMicrosPerOp, s.CPUSeconds)

@@ -43,7 +43,8 @@ type scenarioRunner interface {
 
 // Scenarios returns all scenarios.
 func Scenarios() []Scenario {
-	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), backgroundTaskScenarios(), leaseScenarios(), kubernetesScenarios())
+	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), backgroundTaskScenarios(),
+		leaseScenarios(), kubernetesScenarios())
 }
 
 // benchmarkRun holds the configuration, connections, dataset and error counts of a running benchmark.
@@ -154,7 +155,8 @@ func (r *benchmarkRun) startProgressTicker(rec *latencyRecorder) (stop func()) {
 
 func (r *benchmarkRun) printProgress(s IntervalStats) {
 	if r.config.ProgressWriter != nil {
-		fmt.Fprintf(r.config.ProgressWriter, "%5.0f s %10.0f/s   p50 %s   p99 %s\n", s.ElapsedSeconds, s.OpsPerSecond, formatMicros(s.P50Micros), formatMicros(s.P99Micros))
+		fmt.Fprintf(r.config.ProgressWriter, "%5.0f s %10.0f/s   p50 %s   p99 %s\n", s.ElapsedSeconds, s.OpsPerSecond,
+			formatMicros(s.P50Micros), formatMicros(s.P99Micros))
 	}
 }
 
@@ -194,7 +196,10 @@ func (s *closedLoopScenario) measure(ctx context.Context, rec *latencyRecorder) 
 // newLatencyRecordingLoop returns a workloadLoop that records latencies in rec and stops at the limit set by
 // --duration or --count.
 func (r *benchmarkRun) newLatencyRecordingLoop(load workload, rec *latencyRecorder) *workloadLoop {
-	l := &workloadLoop{workload: load, recorder: rec, errorCounter: &r.errorCounter, maxOperations: r.config.OperationCount, deadline: time.Now().Add(r.config.Duration)}
+	l := &workloadLoop{
+		workload: load, recorder: rec, errorCounter: &r.errorCounter, maxOperations: r.config.OperationCount,
+		deadline: time.Now().Add(r.config.Duration),
+	}
 	if r.config.RequestsPerSecond > 0 {
 		l.pacer = newRequestPacer(r.config.RequestsPerSecond, r.config.InFlightRequests)
 	}

@@ -10,7 +10,10 @@ func txnScenarios() []Scenario {
 		{
 			Name: "txn", ShortHelp: "Compare and swap: write a key if its mod revision is unchanged",
 			newRunner: func(r *benchmarkRun) scenarioRunner {
-				return &closedLoopScenario{run: r, workload: casWorkload{r}, opKindNames: []string{"swap"}, preloadKeyCount: r.config.DistinctKeyCount, keysExclusivePerWorker: true}
+				return &closedLoopScenario{
+					run: r, workload: casWorkload{r}, opKindNames: []string{"swap"},
+					preloadKeyCount: r.config.DistinctKeyCount, keysExclusivePerWorker: true,
+				}
 			},
 		},
 		{
@@ -19,7 +22,10 @@ func txnScenarios() []Scenario {
 				return []func(*pflag.FlagSet){c.addKeyOrderFlags, c.addReadWriteMixFlags}
 			},
 			newRunner: func(r *benchmarkRun) scenarioRunner {
-				return &closedLoopScenario{run: r, workload: mixedTxnWorkload{r}, opKindNames: []string{"read", "write"}, preloadKeyCount: r.config.DistinctKeyCount}
+				return &closedLoopScenario{
+					run: r, workload: mixedTxnWorkload{r}, opKindNames: []string{"read", "write"},
+					preloadKeyCount: r.config.DistinctKeyCount,
+				}
 			},
 		},
 	}
@@ -85,10 +91,16 @@ type mixedTxnWorkload struct{ run *benchmarkRun }
 func (m mixedTxnWorkload) prepareNextRequest(s *worker) bool {
 	m.run.pickKey(s)
 	s.rpcMethod, s.reply, s.opKind = pb.KV_Txn_FullMethodName, &pb.TxnResponse{}, opKindWrite
-	op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: m.run.dataset.valueForNthWrite(s.keyIndex, 0)}}}
+	op := &pb.RequestOp{
+		Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: m.run.dataset.valueForNthWrite(s.keyIndex, 0)}},
+	}
 	if s.rng.IntN(100) < m.run.config.ReadPercent {
 		s.opKind = opKindRead
-		op = &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: s.keyBuf, Serializable: m.run.config.SerializableReads}}}
+		op = &pb.RequestOp{
+			Request: &pb.RequestOp_RequestRange{
+				RequestRange: &pb.RangeRequest{Key: s.keyBuf, Serializable: m.run.config.SerializableReads},
+			},
+		}
 	}
 	s.request = &pb.TxnRequest{Success: []*pb.RequestOp{op}}
 	return true

@@ -173,7 +173,10 @@ func (k *dataDirChecker) openStorage() (err error) {
 	if err != nil {
 		return err
 	}
-	k.storage = storage.New(dir, storage.Options{Config: c, ResourceBudgets: sizing.New(c), Metrics: metrics.New(), WrapEngineOpener: k.readOnlyEngineOpener, OpenStateMachine: k.openStateMachine})
+	k.storage = storage.New(dir, storage.Options{
+		Config: c, ResourceBudgets: sizing.New(c), Metrics: metrics.New(), WrapEngineOpener: k.readOnlyEngineOpener,
+		OpenStateMachine: k.openStateMachine,
+	})
 	if err := dir.RequireMemberMetadata(); err != nil {
 		return err
 	}
@@ -181,7 +184,9 @@ func (k *dataDirChecker) openStorage() (err error) {
 	r.StorageEngine, r.ClusterID, r.MemberID, r.MemberStartCount = m.StorageEngine, m.ClusterID, m.MemberID, m.StartCount
 	switch {
 	case m.StorageEngine != config.EngineMemory && m.StorageEngine != config.EngineRocksDB:
-		return exit.Errorf(exit.VersionTooOld, "data directory %s was written by engine %q, which this version does not support; run a newer version", c.DataDir, m.StorageEngine)
+		return exit.Errorf(exit.VersionTooOld,
+			"data directory %s was written by engine %q, which this version does not support; run a newer version",
+			c.DataDir, m.StorageEngine)
 	case m.RestoreInProgress:
 		return exit.Errorf(exit.DataCorrupt, "a restore into data directory %s was interrupted; run the restore again", c.DataDir)
 	case !m.IsInitialized:
@@ -194,7 +199,8 @@ func (k *dataDirChecker) openStorage() (err error) {
 		return errors.Join(err, k.checkEngineWithoutWAL())
 	}
 	if torn := k.storage.WAL.TornTail(); torn.File != "" {
-		r.addNote("%s: offset %d: the last WAL append is incomplete; it was never acknowledged, and the next start will truncate it", torn.File, torn.Offset)
+		r.addNote("%s: offset %d: the last WAL append is incomplete; it was never acknowledged, and the next start will truncate it",
+			torn.File, torn.Offset)
 	}
 	return k.storage.Recover()
 }
@@ -239,7 +245,10 @@ func (k *dataDirChecker) openStateMachine(engines *raftgroup.Engines, o state.Op
 // readOnlyEngineOpener returns an engine.Opener that does not modify the engine's files.
 func (k *dataDirChecker) readOnlyEngineOpener(id state.GroupID, _ engine.Opener) engine.Opener {
 	if k.config.StorageEngine == config.EngineRocksDB {
-		return rocksdb.NonModifyingOpener{Opener: rocksdb.Opener{Options: k.config.RocksDBOptions, Logger: k.config.Logger}, ScratchDir: path.Join(k.scratchDir, datadir.GroupEngineDirName(id))}
+		return rocksdb.NonModifyingOpener{
+			Opener:     rocksdb.Opener{Options: k.config.RocksDBOptions, Logger: k.config.Logger},
+			ScratchDir: path.Join(k.scratchDir, datadir.GroupEngineDirName(id)),
+		}
 	}
 	return memory.Opener{FS: k.storage.DataDir.FS()}
 }

@@ -44,7 +44,8 @@ type KeyspaceReport struct {
 // keyspaces.
 func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err error) {
 	for _, k := range m.Keyspaces() {
-		if i := k.Info(); i.Group != 0 || i.Stage().IsDuplicate() || firstGroup.IsPermanentlyDeleted(i.ID) || firstGroup.SoftDeletedKeyspaceByID(i.ID) != nil {
+		if i := k.Info(); i.Group != 0 || i.Stage().IsDuplicate() || firstGroup.IsPermanentlyDeleted(i.ID) ||
+			firstGroup.SoftDeletedKeyspaceByID(i.ID) != nil {
 			continue // The keyspace is stored in another Raft group, or this copy is left over from a move.
 		}
 		c := KeyspaceReport{Name: k.Info().Name, ID: uint32(k.ID()), ImportInProgress: !k.IsServable()}
@@ -89,7 +90,8 @@ func ReadKeyspaceContent(k *state.Keyspace, rev int64) (c Content, err error) {
 	}
 	c.KVHash, _, _, err = kv.HashKV(rev)
 	if errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, mvcc.ErrFutureRev) {
-		return c, exit.Errorf(exit.InvalidUsage, "cannot hash revision %d: this member has revisions %d to %d", rev, max(c.CompactRevision, 1), c.Revision)
+		return c, exit.Errorf(exit.InvalidUsage, "cannot hash revision %d: this member has revisions %d to %d", rev,
+			max(c.CompactRevision, 1), c.Revision)
 	}
 	return c, err
 }
@@ -119,7 +121,8 @@ func readAllKeyValues(kv *mvcc.Store) (n int64, err error) {
 // readAllRevisions reads all revisions that have not been compacted.
 func readAllRevisions(kv *mvcc.Store) (err error) {
 	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
-		from, err = kv.History(from, kv.Rev(), maxReadBatchBytes, mvcc.NoRevisionSizeLimit, mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(int64, []*mvccpb.Event) error { return nil })
+		from, err = kv.History(from, kv.Rev(), maxReadBatchBytes, mvcc.NoRevisionSizeLimit,
+			mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(int64, []*mvccpb.Event) error { return nil })
 		if err != nil {
 			return err
 		}

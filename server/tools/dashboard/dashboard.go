@@ -83,11 +83,14 @@ func (d *Dashboard) Close() {
 // ServeHTTP implements http.Handler.
 func (d *Dashboard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")
+	h.Set("Content-Security-Policy",
+		"default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "+
+			"form-action 'none'; frame-ancestors 'none'")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
 	if host := requestHost(r); !d.isAllowedHost(host) {
-		http.Error(w, "The dashboard does not accept the host name "+host+". Use localhost or an IP address, or start it with --allow-host="+host+".", http.StatusForbidden)
+		http.Error(w, "The dashboard does not accept the host name "+host+
+			". Use localhost or an IP address, or start it with --allow-host="+host+".", http.StatusForbidden)
 		return
 	}
 	d.mux.ServeHTTP(w, r)
@@ -102,7 +105,9 @@ func requestHost(r *http.Request) string {
 
 // isAllowedHost rejects unknown host names. Otherwise any website could read the page through DNS rebinding.
 func (d *Dashboard) isAllowedHost(host string) bool {
-	return net.ParseIP(host) != nil || slices.ContainsFunc(append([]string{"localhost"}, d.allowedHosts...), func(name string) bool { return strings.EqualFold(name, host) })
+	return net.ParseIP(host) != nil || slices.ContainsFunc(append([]string{"localhost"}, d.allowedHosts...), func(name string) bool {
+		return strings.EqualFold(name, host)
+	})
 }
 
 func (d *Dashboard) servePage(w http.ResponseWriter, r *http.Request) {

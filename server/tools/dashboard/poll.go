@@ -83,7 +83,9 @@ func (s *clusterPoller) poll(ctx context.Context) *pollResult {
 	var others []string
 	for _, m := range s.lastKnownMembers {
 		if v.statusByMemberID[m.ID] == nil {
-			others = append(others, slices.DeleteFunc(slices.Clone(m.ClientURLs), func(url string) bool { return slices.Contains(queried, url) })...)
+			others = append(others, slices.DeleteFunc(slices.Clone(m.ClientURLs), func(url string) bool {
+				return slices.Contains(queried, url)
+			})...)
 		}
 	}
 	for _, a := range s.queryAllMembers(ctx, others, v.errorByURL) {
@@ -193,7 +195,8 @@ func (s *clusterPoller) listKeyspaces(ctx context.Context, v *pollResult) {
 	defer cancel()
 	groups, err := metastorepb.NewGroupsClient(v.mostUpToDateStatus.conn).List(ctx, &metastorepb.GroupListRequest{})
 	v.recordListRequestError("Raft groups", err)
-	keyspaces, err := metastorepb.NewKeyspacesClient(v.mostUpToDateStatus.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
+	keyspaces, err := metastorepb.NewKeyspacesClient(v.mostUpToDateStatus.conn).
+		List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 	v.recordListRequestError("keyspaces", err)
 	v.groups, v.keyspaces = groups.GetGroups(), keyspaces.GetKeyspaces()
 }
@@ -204,7 +207,8 @@ func mostUpToDateMember(statuses map[uint64]*memberStatus) *memberStatus {
 		return nil
 	}
 	return slices.MaxFunc(slices.Collect(maps.Values(statuses)), func(a, b *memberStatus) int {
-		return cmp.Or(cmp.Compare(a.RaftAppliedIndex, b.RaftAppliedIndex), cmp.Compare(a.RaftTerm, b.RaftTerm), cmp.Compare(a.Header.MemberId, b.Header.MemberId))
+		return cmp.Or(cmp.Compare(a.RaftAppliedIndex, b.RaftAppliedIndex), cmp.Compare(a.RaftTerm, b.RaftTerm),
+			cmp.Compare(a.Header.MemberId, b.Header.MemberId))
 	})
 }
 

@@ -112,7 +112,8 @@ func (w pageViewBuilder) summarizeHealth(v *pageView) (healthSeverity, string) {
 		return healthSeverityBad, "The members denied access to the dashboard"
 	case w.currentPoll.mostUpToDateStatus == nil && !slices.Contains(failures, errNoLeader):
 		return healthSeverityBad, "No member is responding"
-	case !slices.ContainsFunc(slices.Collect(maps.Values(w.currentPoll.statusByMemberID)), func(a *memberStatus) bool { return a.Leader != 0 }):
+	case !slices.ContainsFunc(slices.Collect(maps.Values(w.currentPoll.statusByMemberID)),
+		func(a *memberStatus) bool { return a.Leader != 0 }):
 		return healthSeverityBad, "The cluster has no leader"
 	case len(v.Alarms) > 0:
 		return healthSeverityBad, "The cluster has an active alarm"
@@ -195,7 +196,9 @@ func describeAlarm(alarm, where string) string {
 
 func (w pageViewBuilder) buildMemberRows() (rows []memberRow) {
 	for _, m := range w.currentPoll.members {
-		row := memberRow{Name: w.memberName(m.ID), ID: fmt.Sprintf("%x", m.ID), URL: strings.Join(m.ClientURLs, " "), Role: unknownValuePlaceholder}
+		row := memberRow{
+			Name: w.memberName(m.ID), ID: fmt.Sprintf("%x", m.ID), URL: strings.Join(m.ClientURLs, " "), Role: unknownValuePlaceholder,
+		}
 		a := w.currentPoll.statusByMemberID[m.ID]
 		switch {
 		case m.IsLearner:
@@ -212,7 +215,8 @@ func (w pageViewBuilder) buildMemberRows() (rows []memberRow) {
 			row.Complaints = slices.DeleteFunc(slices.Clone(a.Errors), func(text string) bool { return parseAlarm(text) != nil })
 			row.Lag = humanize.Comma(int64(w.currentPoll.mostUpToDateStatus.RaftAppliedIndex - a.RaftAppliedIndex))
 			if prev := w.previousPoll.statusByMemberID[m.ID]; prev != nil && prev.metrics != nil && a.metrics != nil {
-				row.Reads, row.Writes = w.formatRate(a.metrics.readRPCCount, prev.metrics.readRPCCount), w.formatRate(a.metrics.writeRPCCount, prev.metrics.writeRPCCount)
+				row.Reads, row.Writes = w.formatRate(a.metrics.readRPCCount, prev.metrics.readRPCCount),
+					w.formatRate(a.metrics.writeRPCCount, prev.metrics.writeRPCCount)
 			}
 		}
 		rows = append(rows, row)
@@ -239,7 +243,10 @@ func (w pageViewBuilder) buildGroupRows() (rows []groupRow) {
 		before[g.Id] = g.RaftAppliedIndex
 	}
 	for _, g := range w.currentPoll.groups {
-		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: formatSize(g.SizeBytes), Entries: unknownValuePlaceholder}
+		row := groupRow{
+			ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces),
+			Size: formatSize(g.SizeBytes), Entries: unknownValuePlaceholder,
+		}
 		if g.Id == 1 { // Add one for the default keyspace, which is in group 1 but is not included in the server's count.
 			row.Keyspaces = humanize.Comma(g.Keyspaces + 1)
 		}
@@ -264,7 +271,8 @@ func (w pageViewBuilder) buildKeyspaceRows() (rows []keyspaceRow) {
 	}
 	for _, k := range w.currentPoll.keyspaces {
 		row := keyspaceRow{
-			Name: k.Name, Group: fmt.Sprint(k.Group), Keys: humanize.Comma(k.Keys), Revision: humanize.Comma(k.Revision), Writes: unknownValuePlaceholder,
+			Name: k.Name, Group: fmt.Sprint(k.Group), Keys: humanize.Comma(k.Keys),
+			Revision: humanize.Comma(k.Revision), Writes: unknownValuePlaceholder,
 			Leases: humanize.Comma(k.Leases), State: strings.Join(k.Alarms, " "), Use: newQuotaUsage(k.SizeBytes, k.QuotaBytes),
 		}
 		if k.Importing {
@@ -285,7 +293,10 @@ func (w pageViewBuilder) buildKeyspaceRows() (rows []keyspaceRow) {
 // would require permission to read the keys.
 func (w pageViewBuilder) buildDefaultKeyspaceRow() keyspaceRow {
 	now := w.currentPoll.mostUpToDateStatus.Header
-	row := keyspaceRow{Name: "default", Group: "1", Keys: unknownValuePlaceholder, Revision: humanize.Comma(now.Revision), Writes: unknownValuePlaceholder, Leases: unknownValuePlaceholder, Use: quotaUsage{unknownValuePlaceholder, -1}}
+	row := keyspaceRow{
+		Name: "default", Group: "1", Keys: unknownValuePlaceholder, Revision: humanize.Comma(now.Revision),
+		Writes: unknownValuePlaceholder, Leases: unknownValuePlaceholder, Use: quotaUsage{unknownValuePlaceholder, -1},
+	}
 	if prev := w.previousPoll.mostUpToDateStatus; prev != nil && prev.Header.ClusterId == now.ClusterId {
 		row.Writes = w.formatRate(float64(now.Revision), float64(prev.Header.Revision))
 	}

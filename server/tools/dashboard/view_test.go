@@ -56,7 +56,10 @@ func TestRates(t *testing.T) {
 	for _, c := range []struct {
 		now, before *pollResult
 		want        string
-	}{{twoMembers(12), twoMembers(10), "100"}, {twoMembers(12), nil, unknownValuePlaceholder}, {twoMembers(500), twoMembers(10), unknownValuePlaceholder}, {restarted, twoMembers(10), unknownValuePlaceholder}} {
+	}{
+		{twoMembers(12), twoMembers(10), "100"}, {twoMembers(12), nil, unknownValuePlaceholder},
+		{twoMembers(500), twoMembers(10), unknownValuePlaceholder}, {restarted, twoMembers(10), unknownValuePlaceholder},
+	} {
 		if got := buildPageView(c.now, c.before).Members[0].Reads; got != c.want {
 			t.Errorf("at %v: got %s, want %s", c.now.polledAt.Unix(), got, c.want)
 		}

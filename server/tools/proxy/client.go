@@ -48,13 +48,17 @@ func (p *GRPCProxy) memberTLSConfig(lg *zap.Logger) (*tls.Config, error) {
 	if p.ClientCertFile == "" && p.ClientKeyFile == "" && p.MemberCAFile == "" && !p.InsecureSkipTLSVerify {
 		return nil, nil
 	}
-	info := transport.TLSInfo{TrustedCAFile: p.MemberCAFile, CertFile: p.ClientCertFile, KeyFile: p.ClientKeyFile, EmptyCN: p.ClientCertFile != ""}
+	info := transport.TLSInfo{
+		TrustedCAFile: p.MemberCAFile, CertFile: p.ClientCertFile, KeyFile: p.ClientKeyFile, EmptyCN: p.ClientCertFile != "",
+	}
 	c, err := info.ClientConfig()
 	if err != nil {
 		return nil, fmt.Errorf("configure TLS for connections to members: %w", err)
 	}
 	if c.InsecureSkipVerify = p.InsecureSkipTLSVerify; c.InsecureSkipVerify {
-		lg.Warn("--insecure-skip-tls-verify was given, this grpc proxy process skips authentication of etcd server TLS certificates. This option should be enabled only for testing purposes.")
+		lg.Warn(
+			"--insecure-skip-tls-verify was given, this grpc proxy process skips authentication of etcd server TLS certificates. " +
+				"This option should be enabled only for testing purposes.")
 	}
 	return c, nil
 }

@@ -36,7 +36,8 @@ func (d SRVDiscovery) discoverEndpoints(lg *zap.Logger) (endpoints []string, rec
 	if d.SkipEndpointValidation {
 		return result.Endpoints, result.SRVs, nil
 	}
-	valid, err := transport.ValidateSecureEndpoints(transport.TLSInfo{TrustedCAFile: d.TrustedCAFile, ServerName: d.Domain}, result.Endpoints)
+	valid, err := transport.ValidateSecureEndpoints(transport.TLSInfo{TrustedCAFile: d.TrustedCAFile, ServerName: d.Domain},
+		result.Endpoints)
 	if err != nil {
 		lg.Warn("some discovered endpoints are not valid", zap.String("srv-server", d.Domain), zap.Error(err))
 	}

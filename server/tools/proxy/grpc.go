@@ -135,7 +135,9 @@ func (p *GRPCProxy) Run(ctx context.Context, lg *zap.Logger) error {
 
 // serve runs the gRPC and HTTP servers until ctx is canceled. It starts gRPC first, because the health check
 // client connects to it.
-func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listenTLS *transport.TLSInfo, client *clientv3.Client, server *grpc.Server) error {
+func (p *GRPCProxy) serve(
+	ctx context.Context, lg *zap.Logger, l net.Listener, listenTLS *transport.TLSInfo, client *clientv3.Client, server *grpc.Server,
+) error {
 	failed := make(chan error, 4)
 	m := cmux.New(l)
 	m.SetReadTimeout(firstByteTimeout) // Without a timeout, a client that sends nothing would block shutdown.
@@ -200,11 +202,13 @@ func (p *GRPCProxy) buildListenTLSInfo(lg *zap.Logger) (*transport.TLSInfo, erro
 		if !p.AutoTLS {
 			return nil, nil
 		}
-		selfSigned, err := transport.SelfCert(lg, filepath.Join(p.AutoTLSCertDir, "fixtures", "proxy"), []string{"https://" + p.ListenAddr}, p.SelfSignedCertYears)
+		selfSigned, err := transport.SelfCert(lg, filepath.Join(p.AutoTLSCertDir, "fixtures", "proxy"),
+			[]string{"https://" + p.ListenAddr}, p.SelfSignedCertYears)
 		if err != nil {
 			return nil, fmt.Errorf("generate a self-signed certificate: %w", err)
 		}
-		selfSigned.CipherSuites, selfSigned.MinVersion, selfSigned.MaxVersion, selfSigned.CRLFile = t.CipherSuites, t.MinVersion, t.MaxVersion, t.CRLFile
+		selfSigned.CipherSuites, selfSigned.MinVersion, selfSigned.MaxVersion, selfSigned.CRLFile =
+			t.CipherSuites, t.MinVersion, t.MaxVersion, t.CRLFile
 		t = selfSigned
 	}
 	lg.Info("gRPC proxy server TLS", zap.String("tls-info", t.String()))

@@ -21,7 +21,9 @@ import (
 )
 
 // newGRPCServer creates a gRPC server with etcd's proxy for each service, backed by the client c.
-func (p *GRPCProxy) newGRPCServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.ServerMetrics, c *clientv3.Client) (*grpc.Server, error) {
+func (p *GRPCProxy) newGRPCServer(
+	ctx context.Context, lg *zap.Logger, metrics *grpcprom.ServerMetrics, c *clientv3.Client,
+) (*grpc.Server, error) {
 	if err := p.wrapClient(ctx, lg, c); err != nil {
 		return nil, err
 	}
@@ -88,7 +90,8 @@ func (p *GRPCProxy) serverOptions(lg *zap.Logger, metrics *grpcprom.ServerMetric
 	unary := []grpc.UnaryServerInterceptor{metrics.UnaryServerInterceptor()}
 	stream := []grpc.StreamServerInterceptor{metrics.StreamServerInterceptor()}
 	if p.LogRequests {
-		log, events := newRequestLogger(lg), logging.WithLogOnEvents(logging.StartCall, logging.PayloadReceived, logging.PayloadSent, logging.FinishCall)
+		log, events := newRequestLogger(lg), logging.WithLogOnEvents(logging.StartCall, logging.PayloadReceived,
+			logging.PayloadSent, logging.FinishCall)
 		unary = append(unary, logging.UnaryServerInterceptor(log, events))
 		stream = append(stream, logging.StreamServerInterceptor(log, events))
 	}

@@ -102,7 +102,8 @@ func (w *smokeTest) keys() error {
 
 func (w *smokeTest) txn() error {
 	is := func(value string) clientv3.Cmp { return clientv3.Compare(clientv3.Value("walk/a"), "=", value) }
-	t, err := w.c.Txn(w.ctx).If(is("2")).Then(clientv3.OpPut("walk/a", "3"), clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet("walk/a")}, nil)).Commit()
+	t, err := w.c.Txn(w.ctx).If(is("2")).
+		Then(clientv3.OpPut("walk/a", "3"), clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet("walk/a")}, nil)).Commit()
 	if err != nil {
 		return err
 	}
@@ -226,7 +227,8 @@ func (w *smokeTest) compact() error {
 		return err
 	}
 	_, err = w.c.Get(w.ctx, "walk/a", clientv3.WithRev(p.Header.Revision-1))
-	return check(err != nil && err.Error() == "etcdserver: mvcc: required revision has been compacted", "get at a compacted revision returned %v", err)
+	return check(err != nil && err.Error() == "etcdserver: mvcc: required revision has been compacted",
+		"get at a compacted revision returned %v", err)
 }
 
 func (w *smokeTest) members() error {

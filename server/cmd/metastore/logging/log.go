@@ -129,7 +129,8 @@ func (o Options) openOutputs(dropNotice func(dropped int) []byte) (zapcore.Write
 				return nil, fmt.Errorf("--log-outputs=%s: %w", o.Outputs, err)
 			}
 		case name == OutputDefault, name == OutputJournal, name == "":
-			return nil, invalidFlagError("log-outputs", o.Outputs, "either default or systemd/journal on its own, or a comma-separated list of stdout, stderr and files")
+			return nil, invalidFlagError("log-outputs", o.Outputs,
+				"either default or systemd/journal on its own, or a comma-separated list of stdout, stderr and files")
 		case file != nil:
 			file.Filename = name
 			sink = file
@@ -177,7 +178,8 @@ func (o Options) newRotatingFile(names []string) (*lumberjack.Logger, error) {
 		case errors.As(err, &typeErr):
 			err = fmt.Errorf("invalid log rotation config: %w", err)
 		}
-		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; expected JSON such as %s", o.RotationConfigJSON, err, DefaultRotationConfig)
+		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; expected JSON such as %s",
+			o.RotationConfigJSON, err, DefaultRotationConfig)
 	}
 	return l, nil
 }

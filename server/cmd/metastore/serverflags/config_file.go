@@ -34,7 +34,8 @@ var configFileSectionByKey = map[string]configFileSection{
 		"skip-client-san-verification": clientSkipSANFlag,
 	}},
 	"peer-transport-security": {flagNameByKey: map[string]string{
-		"cert-file": "peer-cert-file", "key-file": "peer-key-file", "client-cert-file": "peer-client-cert-file", "client-key-file": "peer-client-key-file",
+		"cert-file": "peer-cert-file", "key-file": "peer-key-file", "client-cert-file": "peer-client-cert-file",
+		"client-key-file":  "peer-client-key-file",
 		"client-cert-auth": "peer-client-cert-auth", "trusted-ca-file": "peer-trusted-ca-file", "auto-tls": "peer-auto-tls",
 		"crl-file": "peer-crl-file", "peer-crl-file": "peer-crl-file",
 		"allowed-cn": "peer-cert-allowed-cn", "allowed-hostname": "peer-cert-allowed-hostname",
@@ -45,8 +46,9 @@ var configFileSectionByKey = map[string]configFileSection{
 		flagNameByKey: map[string]string{"token": "discovery-token"},
 		subsectionByKey: map[string]configFileSection{"client": {
 			flagNameByKey: map[string]string{
-				"endpoints": "discovery-endpoints", "dial-timeout": "discovery-dial-timeout", "request-timeout": "discovery-request-timeout",
-				"keepalive-time": "discovery-keepalive-time", "keepalive-timeout": "discovery-keepalive-timeout",
+				"endpoints": "discovery-endpoints", "dial-timeout": "discovery-dial-timeout",
+				"request-timeout": "discovery-request-timeout",
+				"keepalive-time":  "discovery-keepalive-time", "keepalive-timeout": "discovery-keepalive-timeout",
 			},
 			subsectionByKey: map[string]configFileSection{
 				"secure": {flagNameByKey: map[string]string{
@@ -97,7 +99,8 @@ func (f *Flags) dropDuplicateKeys(n *yaml.Node) {
 		var unique []*yaml.Node
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			if key := n.Content[i]; last[key.Value] != i {
-				f.queueLogMessage(slog.LevelWarn, "duplicate key in the config file - using the last value", "key", key.Value, "line", key.Line)
+				f.queueLogMessage(slog.LevelWarn, "duplicate key in the config file - using the last value", "key",
+					key.Value, "line", key.Line)
 				continue
 			}
 			unique = append(unique, n.Content[i:i+2]...)
@@ -170,7 +173,8 @@ func (f *Flags) setFlagFromConfigFile(fs *pflag.FlagSet, key, flag string, v *ya
 			// reject it.
 			return fmt.Errorf("line %d: unknown setting %q; see metastore --help for the available settings", v.Line, key)
 		}
-		f.queueLogMessage(slog.LevelWarn, "unknown key in the config file - ignoring; see metastore --help for the available settings", "key", key, "line", v.Line)
+		f.queueLogMessage(slog.LevelWarn,
+			"unknown key in the config file - ignoring; see metastore --help for the available settings", "key", key, "line", v.Line)
 		return nil
 	}
 	text, allowed, ok := flagValueFromYAML(fl, v)

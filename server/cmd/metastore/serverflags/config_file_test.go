@@ -89,14 +89,16 @@ feature-gates: CompactHashCheck=true
 			t.Errorf("a warning names %s", key)
 		}
 	}
-	if c.Name != "old" || c.CorruptCheckInterval.Minutes() != 1 || !c.FeatureGates.Enabled(config.InitialCorruptCheck) || !c.FeatureGates.Enabled(config.CompactHashCheck) {
+	if c.Name != "old" || c.CorruptCheckInterval.Minutes() != 1 ||
+		!c.FeatureGates.Enabled(config.InitialCorruptCheck) || !c.FeatureGates.Enabled(config.CompactHashCheck) {
 		t.Errorf("the rest does not count: %+v", c)
 	}
 }
 
 // Config files are accepted in the variations that editors, Windows and users produce.
 func TestConfigFileFormattingVariants(t *testing.T) {
-	const plain = "name: m0\nlog-outputs: [LOG]\npre-vote: false\ncipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\npeer-transport-security:\n  auto-tls: true\n"
+	const plain = "name: m0\nlog-outputs: [LOG]\npre-vote: false\ncipher-suites: " +
+		"[TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\npeer-transport-security:\n  auto-tls: true\n"
 	for what, text := range map[string]string{
 		"plain":           plain,
 		"byte-order mark": "\ufeff" + plain,

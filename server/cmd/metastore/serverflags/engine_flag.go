@@ -25,6 +25,7 @@ func RegisterStorageEngineFlag(fs *pflag.FlagSet, value *string) {
 // RocksDB.
 func WarnIfFallingBackToMemoryEngine(l *slog.Logger, fs *pflag.FlagSet) {
 	if !rocksdb.IsCompiledIn && !fs.Changed(StorageEngineFlag) {
-		l.Warn("this binary was built without RocksDB, so all data is kept in memory; "+rocksdb.InstallHint, StorageEngineFlag, config.EngineMemory)
+		l.Warn("this binary was built without RocksDB, so all data is kept in memory; "+rocksdb.InstallHint,
+			StorageEngineFlag, config.EngineMemory)
 	}
 }

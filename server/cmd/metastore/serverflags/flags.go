@@ -97,9 +97,12 @@ func (f *Flags) mergeConfigSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, e
 	if err := fromFile.readConfigFile(all, file); err != nil {
 		return nil, nil, err
 	}
-	fromFile.queueLogMessage(slog.LevelInfo, "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided", "path", file)
+	fromFile.queueLogMessage(slog.LevelInfo,
+		"loaded server configuration, other configuration command line flags and environment variables will be ignored if provided",
+		"path", file)
 	if names := flagsOverriddenByConfigFile(fs); len(names) > 0 {
-		fromFile.queueLogMessage(slog.LevelWarn, "these flags are ignored because a config file is used; move them into the file", "flags", names, "path", file)
+		fromFile.queueLogMessage(slog.LevelWarn,
+			"these flags are ignored because a config file is used; move them into the file", "flags", names, "path", file)
 	}
 	return fromFile, all, nil
 }

@@ -213,10 +213,16 @@ peer-transport-security:
 		"origins":        {c.CORSOrigins, []string{"http://a.test:80", "http://b.test:80"}},
 		"hosts":          {c.HostWhitelist, []string{"a.test"}},
 		"port reuse":     {c.SocketOptions.ReusePort, true},
-		"client files":   {[]string{client.CertFile, client.KeyFile, client.ClientCertFile, client.ClientKeyFile, client.TrustedCAFile}, []string{"c.crt", "c.key", "cc.crt", "cc.key", "ca.crt"}},
-		"client auth":    {client.ClientCertAuth, true},
-		"client names":   {client.AllowedCNs, []string{"x", "y"}},
-		"peer files":     {[]string{peer.CertFile, peer.KeyFile, peer.ClientCertFile, peer.ClientKeyFile, peer.TrustedCAFile}, []string{"p.crt", "p.key", "pc.crt", "pc.key", "pca.crt"}},
+		"client files": {
+			[]string{client.CertFile, client.KeyFile, client.ClientCertFile, client.ClientKeyFile, client.TrustedCAFile},
+			[]string{"c.crt", "c.key", "cc.crt", "cc.key", "ca.crt"},
+		},
+		"client auth":  {client.ClientCertAuth, true},
+		"client names": {client.AllowedCNs, []string{"x", "y"}},
+		"peer files": {
+			[]string{peer.CertFile, peer.KeyFile, peer.ClientCertFile, peer.ClientKeyFile, peer.TrustedCAFile},
+			[]string{"p.crt", "p.key", "pc.crt", "pc.key", "pca.crt"},
+		},
 		"peer hosts":     {peer.AllowedHostnames, []string{"a.test", "b.test"}},
 		"peer addresses": {peer.SkipClientSANVerify, true},
 		"default":        {c.ElectionTimeoutMillis, uint(1000)},
@@ -242,7 +248,8 @@ discovery-config:
 	}
 	d := c.Discovery
 	if d.Token != "abc" || len(d.ClientConfig.Endpoints) != 2 || d.ClientConfig.DialTimeout != 3*time.Second ||
-		d.ClientConfig.Secure.InsecureTransport || d.ClientConfig.Secure.Cacert != "ca.crt" || d.ClientConfig.Auth.Username != "u" || d.ClientConfig.Auth.Password != "p" {
+		d.ClientConfig.Secure.InsecureTransport || d.ClientConfig.Secure.Cacert != "ca.crt" ||
+		d.ClientConfig.Auth.Username != "u" || d.ClientConfig.Auth.Password != "p" {
 		t.Errorf("got %+v", d)
 	}
 }
@@ -269,7 +276,8 @@ peer-transport-security:
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.Name != "last" || c.QuotaBackendBytes != 8<<30 || !c.ClientTLS.ClientCertAuth || c.PeerTLS.ClientCertAuth || !c.PeerAutoTLS || c.ClientTLS.TrustedCAFile != "" {
+	if c.Name != "last" || c.QuotaBackendBytes != 8<<30 || !c.ClientTLS.ClientCertAuth || c.PeerTLS.ClientCertAuth ||
+		!c.PeerAutoTLS || c.ClientTLS.TrustedCAFile != "" {
 		t.Errorf("got %+v", c)
 	}
 }
@@ -291,27 +299,36 @@ func TestBadConfigFiles(t *testing.T) {
 		file string
 		says []string
 	}{
-		"no YAML":            {"name: [", []string{"is not a valid YAML"}},
-		"no settings":        {"- a\n- b\n", []string{"is not a valid YAML mapping"}},
-		"tab":                {"name:\n\tx\n", []string{"is not a valid YAML"}},
-		"own key misspelt":   {"keyspace-domian: a.test\n", []string{"line 2", `unknown setting "keyspace-domian"`}},
-		"no section":         {"peer-transport-security: a\n", []string{"peer-transport-security: a is not valid", "section"}},
-		"string for number":  {"heartbeat-interval: fast\n", []string{"line 2: heartbeat-interval: fast is not valid", "a non-negative integer"}},
-		"fraction":           {"heartbeat-interval: 1.5\n", []string{"heartbeat-interval: 1.5 is not valid"}},
-		"negative":           {"heartbeat-interval: -1\n", []string{"heartbeat-interval: -1 is not valid", "non-negative"}},
-		"too large":          {"max-concurrent-streams: 5000000000\n", []string{"max-concurrent-streams: 5000000000 is not valid"}},
-		"number for bool":    {"pre-vote: 1\n", []string{"pre-vote: 1 is not valid", "true or false"}},
-		"quoted bool":        {"pre-vote: 'true'\n", []string{`pre-vote: "true" is not valid: expected true or false, without quotes`}},
-		"quoted number":      {"quota-backend-bytes: \"4294967296\"\n", []string{`line 2: quota-backend-bytes: "4294967296" is not valid: expected an integer, without quotes`}},
+		"no YAML":          {"name: [", []string{"is not a valid YAML"}},
+		"no settings":      {"- a\n- b\n", []string{"is not a valid YAML mapping"}},
+		"tab":              {"name:\n\tx\n", []string{"is not a valid YAML"}},
+		"own key misspelt": {"keyspace-domian: a.test\n", []string{"line 2", `unknown setting "keyspace-domian"`}},
+		"no section":       {"peer-transport-security: a\n", []string{"peer-transport-security: a is not valid", "section"}},
+		"string for number": {
+			"heartbeat-interval: fast\n", []string{"line 2: heartbeat-interval: fast is not valid", "a non-negative integer"},
+		},
+		"fraction":        {"heartbeat-interval: 1.5\n", []string{"heartbeat-interval: 1.5 is not valid"}},
+		"negative":        {"heartbeat-interval: -1\n", []string{"heartbeat-interval: -1 is not valid", "non-negative"}},
+		"too large":       {"max-concurrent-streams: 5000000000\n", []string{"max-concurrent-streams: 5000000000 is not valid"}},
+		"number for bool": {"pre-vote: 1\n", []string{"pre-vote: 1 is not valid", "true or false"}},
+		"quoted bool":     {"pre-vote: 'true'\n", []string{`pre-vote: "true" is not valid: expected true or false, without quotes`}},
+		"quoted number": {
+			"quota-backend-bytes: \"4294967296\"\n",
+			[]string{`line 2: quota-backend-bytes: "4294967296" is not valid: expected an integer, without quotes`},
+		},
 		"quoted nanoseconds": {"warning-apply-duration: '5000000'\n", []string{"without quotes"}},
-		"quoted nonsense":    {"snapshot-count: 'many'\n", []string{`snapshot-count: "many" is not valid: expected a non-negative integer`}},
-		"list for string":    {"name: [a, b]\n", []string{"name: [a, b] is not valid", "expected a string"}},
-		"map for number":     {"snapshot-count: {a: 1}\n", []string{"snapshot-count: {a: 1} is not valid"}},
-		"map in a list":      {"log-outputs: [{a: 1}]\n", []string{"log-outputs: [{a: 1}] is not valid", "a list of strings"}},
-		"a list of nothing":  {"peer-transport-security: {allowed-cn: ['']}\n", []string{"allowed-cn: [''] is not valid", "a list of strings"}},
-		"map in a list 2":    {"cipher-suites: [{a: 1}]\n", []string{"cipher-suites: [{a: 1}] is not valid", "a list of strings"}},
-		"duration":           {"warning-apply-duration: soon\n", []string{"warning-apply-duration: soon is not valid", "nanoseconds"}},
-		"value":              {"tls-min-version: TLS1.1\n", []string{"--tls-min-version=TLS1.1 is not valid: expected TLS1.2 or TLS1.3"}},
+		"quoted nonsense": {
+			"snapshot-count: 'many'\n", []string{`snapshot-count: "many" is not valid: expected a non-negative integer`},
+		},
+		"list for string": {"name: [a, b]\n", []string{"name: [a, b] is not valid", "expected a string"}},
+		"map for number":  {"snapshot-count: {a: 1}\n", []string{"snapshot-count: {a: 1} is not valid"}},
+		"map in a list":   {"log-outputs: [{a: 1}]\n", []string{"log-outputs: [{a: 1}] is not valid", "a list of strings"}},
+		"a list of nothing": {
+			"peer-transport-security: {allowed-cn: ['']}\n", []string{"allowed-cn: [''] is not valid", "a list of strings"},
+		},
+		"map in a list 2": {"cipher-suites: [{a: 1}]\n", []string{"cipher-suites: [{a: 1}] is not valid", "a list of strings"}},
+		"duration":        {"warning-apply-duration: soon\n", []string{"warning-apply-duration: soon is not valid", "nanoseconds"}},
+		"value":           {"tls-min-version: TLS1.1\n", []string{"--tls-min-version=TLS1.1 is not valid: expected TLS1.2 or TLS1.3"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := build(t, nil, c.file)
@@ -340,9 +357,15 @@ func TestBadFlags(t *testing.T) {
 		{[]string{"--feature-gates=CompactHashCheck"}, "missing bool value for CompactHashCheck"},
 		{[]string{"--feature-gates=CompactHashCheck=maybe"}, "--feature-gates=CompactHashCheck=maybe is not valid"},
 		{[]string{"--feature-gates=LeaseCheckpointPersist=true"}, "it requires LeaseCheckpoint=true"},
-		{[]string{"--listen-client-urls=ftp://127.0.0.1:1", "--advertise-client-urls=http://127.0.0.1:1"}, "a URL with the scheme http, https, unix or unixs"},
+		{
+			[]string{"--listen-client-urls=ftp://127.0.0.1:1", "--advertise-client-urls=http://127.0.0.1:1"},
+			"a URL with the scheme http, https, unix or unixs",
+		},
 		{[]string{"--listen-client-urls=http://127.0.0.1:1/x", "--advertise-client-urls=http://127.0.0.1:1"}, "a URL without a path"},
-		{[]string{"--listen-client-urls=http://127.0.0.1:1:2", "--advertise-client-urls=http://127.0.0.1:1"}, "--listen-client-urls=http://127.0.0.1:1:2 is not valid"},
+		{
+			[]string{"--listen-client-urls=http://127.0.0.1:1:2", "--advertise-client-urls=http://127.0.0.1:1"},
+			"--listen-client-urls=http://127.0.0.1:1:2 is not valid",
+		},
 		{[]string{"--listen-client-urls=unix://", "--advertise-client-urls=http://127.0.0.1:1"}, "a socket path such as"},
 		{[]string{"--listen-client-urls=", "--advertise-client-urls=http://127.0.0.1:1"}, "at least one URL"},
 		{[]string{"--advertise-client-urls=http://:2379"}, "a URL with a host"},
@@ -362,7 +385,10 @@ func TestBadFlags(t *testing.T) {
 		{[]string{"--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"}, "a version up to --tls-max-version=TLS1.2"},
 		{[]string{"--tls-max-version=1.2"}, "--tls-max-version=1.2 is not valid"},
 		{[]string{"--cipher-suites=NO_SUCH"}, `unexpected TLS cipher suite "NO_SUCH"`},
-		{[]string{"--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "--tls-min-version=TLS1.3"}, "whose cipher suites are not configurable"},
+		{
+			[]string{"--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "--tls-min-version=TLS1.3"},
+			"whose cipher suites are not configurable",
+		},
 		{[]string{"--auto-tls", "--self-signed-cert-validity=0"}, "--self-signed-cert-validity=0 is not valid"},
 		{[]string{"--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"}, "only one of --peer-cert-allowed-cn"},
 		{[]string{"--listen-peer-urls=https://127.0.0.1:1"}, "(--peer-cert-file, --peer-key-file) must be provided"},
@@ -372,7 +398,10 @@ func TestBadFlags(t *testing.T) {
 		{[]string{"--discovery-fallback=proxy"}, "--discovery-fallback=proxy is not valid: expected exit"},
 		{[]string{"--logger=capnslog"}, "--logger=capnslog is not valid: expected zap"},
 		{[]string{"--v2-deprecation=not-yet"}, "--v2-deprecation=not-yet is not valid"},
-		{[]string{"--enable-distributed-tracing", "--distributed-tracing-sampling-rate=1000001"}, "--distributed-tracing-sampling-rate=1000001 is not valid"},
+		{
+			[]string{"--enable-distributed-tracing", "--distributed-tracing-sampling-rate=1000001"},
+			"--distributed-tracing-sampling-rate=1000001 is not valid",
+		},
 		{[]string{"--max-snapshots=-1"}, `"-1" for "--max-snapshots"`},
 		{[]string{"--pre-vote=maybe"}, `"maybe" for "--pre-vote"`},
 		{[]string{"--backend-batch-interval=soon"}, `"soon" for "--backend-batch-interval"`},
@@ -418,7 +447,8 @@ func TestEnvironmentRules(t *testing.T) {
 	if c, err := build(t, []string{"--storage-engine=memory"}, ""); err != nil || c.MaxLearners != 3 {
 		t.Errorf("%d learners, %v", c.MaxLearners, err)
 	}
-	if _, err := build(t, []string{"--max-learners=3"}, ""); err == nil || !strings.Contains(err.Error(), "ETCD_MAX_LEARNERS=3 conflicts with --max-learners=3") {
+	if _, err := build(t, []string{"--max-learners=3"}, ""); err == nil ||
+		!strings.Contains(err.Error(), "ETCD_MAX_LEARNERS=3 conflicts with --max-learners=3") {
 		t.Errorf("variable and flag: %v", err)
 	}
 	t.Setenv("ETCD_RAFT_GROUPS", "3")
@@ -440,7 +470,9 @@ func TestDefaultHost(t *testing.T) {
 	if u := c.AdvertisePeerURLs[0]; u.Port() != "2390" && u.Host != "localhost:2380" {
 		t.Errorf("advertised: %s", u.String())
 	}
-	c, err = build(t, []string{"--storage-engine=memory", "--listen-peer-urls=http://0.0.0.0:2390", "--initial-advertise-peer-urls=http://a.test:1"}, "")
+	c, err = build(t, []string{
+		"--storage-engine=memory", "--listen-peer-urls=http://0.0.0.0:2390", "--initial-advertise-peer-urls=http://a.test:1",
+	}, "")
 	if err != nil || c.AdvertisePeerURLs[0].Host != "a.test:1" {
 		t.Errorf("advertised: %v, %v", c.AdvertisePeerURLs, err)
 	}

@@ -43,8 +43,9 @@ var ignoredFlags = map[string]ignoredFlag{
 
 // deprecationWarningByFlag holds etcd's own warnings for deprecated flags.
 var deprecationWarningByFlag = map[string]string{
-	"max-snapshots":  "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
-	"v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.",
+	"max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
+	"v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, " +
+		"ignoring user input.",
 }
 
 // flagsIgnoredByEtcd lists the flags that etcd itself accepts and ignores.
@@ -91,7 +92,8 @@ func validateIgnoredFlags(fs *pflag.FlagSet) error {
 		"v2-deprecation":              {"write-only", "write-only-skip-check", "write-only-drop-data", "gone"},
 	} {
 		if v := fs.Lookup(name).Value.String(); !slices.Contains(allowed, v) {
-			errs = append(errs, invalidFlagError(name, v, strings.Join(slices.DeleteFunc(allowed, func(s string) bool { return s == "" }), ", ")))
+			errs = append(errs, invalidFlagError(name, v,
+				strings.Join(slices.DeleteFunc(allowed, func(s string) bool { return s == "" }), ", ")))
 		}
 	}
 	const million = 1_000_000

@@ -48,7 +48,8 @@ func buildLog(t *testing.T, args []string, file string) string {
 // Enum flags accept the spellings that MetaStoreCluster uses.
 func TestEnumSpellingsFromCRD(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=Memory", "--auto-compaction-mode=Revision", "--rocksdb-compression=ZSTD"}, "")
-	if err != nil || c.StorageEngine != config.EngineMemory || c.AutoCompactionMode != "revision" || c.RocksDBOptions.Compression != rocksdb.ZSTDCompression {
+	if err != nil || c.StorageEngine != config.EngineMemory || c.AutoCompactionMode != "revision" ||
+		c.RocksDBOptions.Compression != rocksdb.ZSTDCompression {
 		t.Errorf("engine %q, compaction %q, compression %q, %v", c.StorageEngine, c.AutoCompactionMode, c.RocksDBOptions.Compression, err)
 	}
 	f, fs := newFlags()
@@ -77,7 +78,8 @@ func TestWALDirIsAnError(t *testing.T) {
 		buildLog(t, []string{"--storage-engine=memory", "--wal-dir=/fast"}, ""),
 		buildLog(t, []string{"--storage-engine=memory"}, "wal-dir: /fast\n"),
 	} {
-		if !strings.Contains(log, `"level":"error"`) || !strings.Contains(log, "--wal-dir has no effect") || !strings.Contains(log, "/fast") {
+		if !strings.Contains(log, `"level":"error"`) || !strings.Contains(log, "--wal-dir has no effect") ||
+			!strings.Contains(log, "/fast") {
 			t.Errorf("the log is %s", log)
 		}
 	}
@@ -100,13 +102,16 @@ func TestFlagsWithConfigFile(t *testing.T) {
 		}
 	})
 	log := buildLog(t, []string{"--storage-engine=memory", "--pre-vote=false"}, "name: a\n")
-	if !strings.Contains(log, "are ignored because a config file is used") || !strings.Contains(log, "--pre-vote") || strings.Contains(log, "--storage-engine") {
+	if !strings.Contains(log, "are ignored because a config file is used") || !strings.Contains(log, "--pre-vote") ||
+		strings.Contains(log, "--storage-engine") {
 		t.Errorf("the log is %s", log)
 	}
 }
 
 func TestFeatureGatesAccumulate(t *testing.T) {
-	c, err := build(t, []string{"--storage-engine=memory", "--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true"}, "")
+	c, err := build(t, []string{
+		"--storage-engine=memory", "--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true",
+	}, "")
 	if err != nil || !c.FeatureGates.Enabled(config.InitialCorruptCheck) || !c.FeatureGates.Enabled(config.CompactHashCheck) {
 		t.Errorf("the gates are %v, %v", c.FeatureGates, err)
 	}
@@ -117,7 +122,8 @@ func TestFeatureGatesAccumulate(t *testing.T) {
 func TestFlagsOfEarlierReleases(t *testing.T) {
 	for _, c := range []struct{ args, says string }{
 		{"--name=m --experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s --snapshot-count=10000",
-			"--experimental-initial-corrupt-check is now --feature-gates=InitialCorruptCheck=true, --experimental-watch-progress-notify-interval is now --watch-progress-notify-interval"},
+			"--experimental-initial-corrupt-check is now --feature-gates=InitialCorruptCheck=true, " +
+				"--experimental-watch-progress-notify-interval is now --watch-progress-notify-interval"},
 		{"-enable-v2 -peer-ca-file x", "--enable-v2 has been removed, --peer-ca-file is now --peer-trusted-ca-file"},
 		{"--name --enable-v2 --pre-vote", ""},
 		{"--no-such-flag --experimental-nonsense", ""},
@@ -156,7 +162,8 @@ func TestDefaultDataDirOfEtcd(t *testing.T) {
 	if err := errors.Join(configure(), os.MkdirAll("m.etcd/member/snap", 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	if err := configure(); err == nil || !strings.Contains(err.Error(), "snapshot restore m.etcd/member/snap/db --skip-hash-check --data-dir=m.metastore") {
+	if err := configure(); err == nil ||
+		!strings.Contains(err.Error(), "snapshot restore m.etcd/member/snap/db --skip-hash-check --data-dir=m.metastore") {
 		t.Errorf("next to etcd's data: %v", err)
 	}
 	if err := errors.Join(os.Mkdir("m.metastore", 0o700), os.WriteFile("m.metastore/MARKER", nil, 0o600), configure()); err != nil {

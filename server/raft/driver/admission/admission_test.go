@@ -47,7 +47,10 @@ func TestDecide(t *testing.T) {
 		{"four members that have become five", 4, of(follows, Response{VoterCount: 5}), Undecided},
 		{"four members that have become three", 4, of(Response{VoterCount: 3}, Response{VoterCount: 3}), Undecided},
 		{"four members, of which one does not know it yet", 3, of(Response{VoterCount: 4}, Response{VoterCount: 3}), Undecided},
-		{"three members that have become four, which the last one may not know", 3, of(Response{VoterCount: 4}, Response{VoterCount: 4}), Undecided},
+		{
+			"three members that have become four, which the last one may not know", 3,
+			of(Response{VoterCount: 4}, Response{VoterCount: 4}), Undecided,
+		},
 		{"alone", 1, nil, Admitted},
 	} {
 		d := NewDecider(c.voters)

@@ -24,14 +24,16 @@ func TestSyncerNextChange(t *testing.T) {
 			want: state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: newcomer}}, any: true,
 		},
 		"it votes once it has the log": {
-			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}}, ready: []uint64{newcomer}, gone: []uint64{old},
+			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}},
+			ready: []uint64{newcomer}, gone: []uint64{old},
 			want: state.MemberChange{Kind: state.PromoteLearner, Member: state.Member{ID: newcomer}}, any: true,
 		},
 		"until then, no voter leaves": {
 			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}}, gone: []uint64{old},
 		},
 		"nobody waits for one that does not run": {
-			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}}, gone: []uint64{old}, stops: []uint64{newcomer},
+			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}},
+			gone: []uint64{old}, stops: []uint64{newcomer},
 			want: NewRemoveMemberChange(old), any: true,
 		},
 		"a learner leaves at any time": {
@@ -43,7 +45,10 @@ func TestSyncerNextChange(t *testing.T) {
 		},
 	} {
 		isIn := func(ids []uint64) func(uint64) bool { return func(id uint64) bool { return slices.Contains(ids, id) } }
-		n := Reconciler{DesiredMembers: c.home, CurrentConfState: c.own, IsLeaving: isIn(c.gone), IsCaughtUp: isIn(c.ready), IsAlive: func(id uint64) bool { return !slices.Contains(c.stops, id) }}
+		n := Reconciler{
+			DesiredMembers: c.home, CurrentConfState: c.own, IsLeaving: isIn(c.gone), IsCaughtUp: isIn(c.ready),
+			IsAlive: func(id uint64) bool { return !slices.Contains(c.stops, id) },
+		}
 		got, any := n.NextChange()
 		if any != c.any || any && (got.Kind != c.want.Kind || got.Member.ID != c.want.Member.ID) {
 			t.Errorf("%s: %s of %d (%t), want %s of %d (%t)", name, got.Kind, got.Member.ID, any, c.want.Kind, c.want.Member.ID, c.any)

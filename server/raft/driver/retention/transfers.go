@@ -60,7 +60,8 @@ func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	case t.state == transferRunning:
 		return false
 	case t.state == transferDone && !t.catchUpEntriesTruncated && match > t.minSnapshotIndex:
-		delete(tr.transfersByMember, id) // forget the last snapshot transfer, which succeeded; the member has fallen behind again since then
+		// Forget the last snapshot transfer, which succeeded; the member has fallen behind again since then.
+		delete(tr.transfersByMember, id)
 		return true
 	case t.state == transferDone:
 		t.recordFailure(now)
@@ -74,7 +75,8 @@ func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 
 // recordFailure records an unsuccessful snapshot, and returns the delay before the next one.
 func (t *snapshotTransfer) recordFailure(now time.Time) (delay time.Duration) {
-	delay = min(MinSnapshotRetryDelay<<min(t.consecutiveFailures, 20), max(MinSnapshotRetryDelay, maxSnapshotRetryDelayFactor*t.lastAttemptDuration), maxSnapshotRetryDelay)
+	delay = min(MinSnapshotRetryDelay<<min(t.consecutiveFailures, 20),
+		max(MinSnapshotRetryDelay, maxSnapshotRetryDelayFactor*t.lastAttemptDuration), maxSnapshotRetryDelay)
 	t.state, t.retryAt = transferFailed, now.Add(delay)
 	t.consecutiveFailures++
 	return delay
@@ -84,7 +86,9 @@ func (t *snapshotTransfer) recordFailure(now time.Time) (delay time.Duration) {
 func (tr *Tracker) BeginSnapshotTransfer(id uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	tr.transfersByMember[id] = snapshotTransfer{state: transferRunning, minSnapshotIndex: tr.appliedIndex, consecutiveFailures: tr.transfersByMember[id].consecutiveFailures}
+	tr.transfersByMember[id] = snapshotTransfer{
+		state: transferRunning, minSnapshotIndex: tr.appliedIndex, consecutiveFailures: tr.transfersByMember[id].consecutiveFailures,
+	}
 }
 
 // RetainEntriesAfter makes the log retain the entries after index for member id, which is being sent a
@@ -144,7 +148,9 @@ func (tr *Tracker) SafeTruncationIndexForMember(id, match uint64) uint64 {
 // progress holds the followers' match indexes. isCaughtUp reports whether a follower with a given match index
 // no longer needs extra entries. fits reports whether there is disk space to retain all entries after an
 // index. Followers whose entries do not fit are returned in dropped, and will need another snapshot.
-func (tr *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, isCaughtUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
+func (tr *Tracker) FirstNeededIndex(
+	keepFrom uint64, progress map[uint64]uint64, isCaughtUp, fits func(index uint64) bool,
+) (needed uint64, dropped []uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	needed = keepFrom

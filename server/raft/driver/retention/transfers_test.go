@@ -79,7 +79,8 @@ func TestExpireDisconnected(t *testing.T) {
 	there = true
 	look(0)
 	there = false
-	if first, second := look(disconnectedFollowerRetentionTimeout), look(disconnectedFollowerRetentionTimeout); !first || !second || look(1) {
+	if first, second := look(disconnectedFollowerRetentionTimeout), look(disconnectedFollowerRetentionTimeout); !first ||
+		!second || look(1) {
 		t.Error("the time away does not count from when the member was last there")
 	}
 }

@@ -42,7 +42,8 @@ func testBulkLoad(t *testing.T, o engine.Opener) {
 	e := openEngineInDir(t, o, dir)
 	keys, values := makeBulkLoadRows()
 	nothing := newLoadPartition(nil, nil)
-	if err := e.BulkLoad(revisionsSpace, newLoadPartition(keys[:9000], values), nothing, newLoadPartition(keys[9000:9001], values[9000:]), newLoadPartition(keys[9001:], values[9001:]), nothing); err != nil {
+	if err := e.BulkLoad(revisionsSpace, newLoadPartition(keys[:9000], values), nothing,
+		newLoadPartition(keys[9000:9001], values[9000:]), newLoadPartition(keys[9001:], values[9001:]), nothing); err != nil {
 		t.Fatal(err)
 	}
 	check := func(when string) {
@@ -132,10 +133,14 @@ func testBulkLoadReportsErrors(t *testing.T, o engine.Opener) {
 	}
 	e := openEngineInTempDir(t, o)
 	e.close()
-	if err := e.BulkLoad(revisionsSpace, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); !errors.Is(err, engine.ErrClosed) {
+	if err := e.BulkLoad(revisionsSpace, func(put func(key, value []byte) error) error {
+		return put(keys[0], values[0])
+	}); !errors.Is(err, engine.ErrClosed) {
 		t.Errorf("Load on a closed engine: got %v", err)
 	}
-	if err := openEngineInTempDir(t, o).BulkLoad(engine.SpaceCount, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); err == nil {
+	if err := openEngineInTempDir(t, o).BulkLoad(engine.SpaceCount, func(put func(key, value []byte) error) error {
+		return put(keys[0], values[0])
+	}); err == nil {
 		t.Error("Load accepted an invalid space")
 	}
 }

@@ -397,7 +397,8 @@ func testGetManyAscendingKeys(t *testing.T, o engine.Opener) {
 				t.Fatalf("step %d: %v", step, err)
 			}
 			for n, i := 0, 0; i < 2*rows+2*step; n, i = n+1, i+step {
-				if exists := i%2 == 0 && i < 2*rows && !deleted(i/2); exists != (values[n] != nil) || exists && !bytes.Equal(values[n], value(i/2)) {
+				if exists := i%2 == 0 && i < 2*rows && !deleted(i/2); exists != (values[n] != nil) ||
+					exists && !bytes.Equal(values[n], value(i/2)) {
 					t.Fatalf("step %d: key %d: got %d bytes (nil: %v)", step, i, len(values[n]), values[n] == nil)
 				}
 			}

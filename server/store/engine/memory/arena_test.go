@@ -160,9 +160,13 @@ func TestArenaRoundTripsKeys(t *testing.T) {
 	}
 	const most = math.MaxUint64
 	for name, keys := range map[string][][]byte{
-		"ascending":        {numbers(1, 7, 0, ""), numbers(1, 7, 1, ""), numbers(1, 8, 0, "t"), numbers(1, 8, 3, "t"), numbers(1, 9, math.MaxUint32, "t")},
-		"down":             {numbers(1, 1000, 0, ""), numbers(1, 999, 0, ""), numbers(1, 0, 0, "")},
-		"far apart":        {numbers(1, 0, 0, ""), numbers(1, most, 0, ""), numbers(1, most/2, 0, ""), numbers(1, most/8, 1, "t"), numbers(1, 1<<60, 0, "")},
+		"ascending": {
+			numbers(1, 7, 0, ""), numbers(1, 7, 1, ""), numbers(1, 8, 0, "t"), numbers(1, 8, 3, "t"), numbers(1, 9, math.MaxUint32, "t"),
+		},
+		"down": {numbers(1, 1000, 0, ""), numbers(1, 999, 0, ""), numbers(1, 0, 0, "")},
+		"far apart": {
+			numbers(1, 0, 0, ""), numbers(1, most, 0, ""), numbers(1, most/2, 0, ""), numbers(1, most/8, 1, "t"), numbers(1, 1<<60, 0, ""),
+		},
 		"two prefixes":     {numbers(1, 5, 0, ""), numbers(2, 5, 0, ""), numbers(1, 6, 0, "")},
 		"large sub":        {numbers(1, 5, 1<<32, ""), numbers(1, 5, 1<<62, "t"), numbers(1, 6, 0, "")},
 		"other keys":       {{}, []byte("a"), numbers(1, 5, 0, "u"), numbers(1, 5, 0, "tt"), numbers(1, 5, 0, "")[:revisionKeyLen-1]},

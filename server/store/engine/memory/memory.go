@@ -164,7 +164,9 @@ func (e *memoryEngine) discardCopiedRows(b *engine.Batch) {
 // caller must hold mu for writing.
 func (e *memoryEngine) beginBatch() *applyContext {
 	e.lastBatchSeq++
-	e.reusableApplyContext = applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(e.reusableApplyContext.openSnapshotSeqs[:0])}
+	e.reusableApplyContext = applyContext{
+		batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(e.reusableApplyContext.openSnapshotSeqs[:0]),
+	}
 	return &e.reusableApplyContext
 }
 
@@ -234,7 +236,8 @@ func (e *memoryEngine) defragmentStep(first bool) (more bool, err error) {
 			s.arena.queueFragmentedChunks()
 		}
 	}
-	return e.collectGarbage(&applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(nil)}, gcRowsPerApply, maxRelocatedBytesPerApply), nil
+	return e.collectGarbage(&applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(nil)},
+		gcRowsPerApply, maxRelocatedBytesPerApply), nil
 }
 
 // Close frees the rows. Open snapshots return ErrClosed afterwards.

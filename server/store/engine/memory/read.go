@@ -51,7 +51,9 @@ func (e *memoryEngine) Scan(s engine.Space, from, to []byte, fn func(key, value 
 
 // ScanBounded implements engine.Engine. Unlike Scan, it takes no snapshot, because an open snapshot would
 // keep deleted rows in memory.
-func (e *memoryEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
+func (e *memoryEngine) ScanBounded(
+	s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error,
+) (next []byte, err error) {
 	if err := validateSpace(s); err != nil {
 		return nil, err
 	}
@@ -141,7 +143,9 @@ func (e *memoryEngine) getManyAtSeq(s engine.Space, keys, values [][]byte, seq u
 
 // scanNextRows takes the read lock and returns the next rows of a scan, without copying them, and the key to
 // resume from. It examines up to limit rows.
-func (e *memoryEngine) scanNextRows(s engine.Space, dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte, err error) {
+func (e *memoryEngine) scanNextRows(
+	s engine.Space, dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int,
+) (rows []keyValue, next []byte, err error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if e.closed {

@@ -179,7 +179,8 @@ func (d *snapshotFileDecoder) readBlock(fn func(snapshotFileRow)) (done bool, er
 
 func (d *snapshotFileDecoder) decodeRowsBlock(start int64, s engine.Space, rows uint32, fn func(snapshotFileRow)) error {
 	if s >= engine.SpaceCount || s < d.currentSpace {
-		return corruptionError(start, "a block has key space ID %d, which is unknown or lower than the previous block's ID %d", s, d.currentSpace)
+		return corruptionError(start,
+			"a block has key space ID %d, which is unknown or lower than the previous block's ID %d", s, d.currentSpace)
 	}
 	if s != d.currentSpace {
 		d.currentSpace, d.lastKey = s, nil

@@ -78,8 +78,10 @@ func checkLeaf(t *testing.T, tr *bPlusTree, l *leafNode, low, high []byte, mayBe
 			t.Fatalf("key %x after %x", key, tr.copyRowKey(&l.rows[i-1]))
 		}
 	}
-	if l.rowCount > 0 && (l.firstKeyBytes4To11 != keyBytes4To11(tr.copyRowKey(&l.rows[0])) || l.lastKeyBytes4To11 != keyBytes4To11(tr.copyRowKey(&l.rows[l.rowCount-1]))) {
-		t.Fatalf("a leaf of keys from %x to %x has the bounds %x and %x", tr.copyRowKey(&l.rows[0]), tr.copyRowKey(&l.rows[l.rowCount-1]), l.firstKeyBytes4To11, l.lastKeyBytes4To11)
+	if l.rowCount > 0 && (l.firstKeyBytes4To11 != keyBytes4To11(tr.copyRowKey(&l.rows[0])) ||
+		l.lastKeyBytes4To11 != keyBytes4To11(tr.copyRowKey(&l.rows[l.rowCount-1]))) {
+		t.Fatalf("a leaf of keys from %x to %x has the bounds %x and %x", tr.copyRowKey(&l.rows[0]),
+			tr.copyRowKey(&l.rows[l.rowCount-1]), l.firstKeyBytes4To11, l.lastKeyBytes4To11)
 	}
 	for i := l.rowCount; i < maxLeafRows; i++ {
 		if l.rows[i] != (rowVersion{}) {

@@ -255,7 +255,9 @@ func nilIfTombstone(r *rowVersion) *rowVersion {
 // scanNextRows fills the empty slice dst with the rows in [from, to) that are visible at batch sequence
 // number seq. It stops when dst is full or after examining limit rows, and returns the key to resume from, or
 // nil at the end. The returned keys may point into buffers, whose length must equal the capacity of dst.
-func (s *versionedTable) scanNextRows(dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte) {
+func (s *versionedTable) scanNextRows(
+	dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int,
+) (rows []keyValue, next []byte) {
 	l, i := s.latestVersions.seek(from)
 	for examined := 0; l != nil; l, i = l.nextLeaf, 0 {
 		for ; i < l.rowCount; i++ {

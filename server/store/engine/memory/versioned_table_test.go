@@ -113,7 +113,8 @@ func TestDeletedRowsAreFreedWithTheirSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 || e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount != 0 {
-		t.Errorf("kept %d versions of %d keys, %d notes and %d rows", v, k, r, e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount)
+		t.Errorf("kept %d versions of %d keys, %d notes and %d rows", v, k, r,
+			e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount)
 	}
 	if got, most := e.Size(0).TotalBytes, int64(engine.SpaceCount)*(leafNodeStructBytes+maxChunkBytes); got > most {
 		t.Errorf("the empty engine takes %d bytes, want at most %d", got, most)

@@ -31,7 +31,9 @@ func (e *rocksEngine) BulkLoad(s engine.Space, parts ...engine.LoadPartition) er
 	defer e.callGate.leave()
 	l := &bulkLoad{partitionLoaders: make([]*partitionLoader, len(parts))}
 	for i := range parts {
-		l.partitionLoaders[i] = &partitionLoader{bulkLoad: l, nativeLoader: C.ms_load_open(e.native.db, e.native.columnFamilies[s], C.size_t(i))}
+		l.partitionLoaders[i] = &partitionLoader{
+			bulkLoad: l, nativeLoader: C.ms_load_open(e.native.db, e.native.columnFamilies[s], C.size_t(i)),
+		}
 	}
 	defer l.close()
 	if err := l.loadPartitions(parts); err != nil {

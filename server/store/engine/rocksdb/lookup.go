@@ -57,11 +57,14 @@ func (h *nativeDB) getMany(s engine.Space, at nativeSnapshot, keys, values [][]b
 
 // multiGet does a point lookup for each key, until the values total about engine.MaxGetManyBytes, and returns
 // the number of keys that it looked up. The values share one allocation.
-func (h *nativeDB) multiGet(l *lookupBuffers, s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (done int, err error) {
+func (h *nativeDB) multiGet(
+	l *lookupBuffers, s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator,
+) (done int, err error) {
 	l.setKeys(keys)
 	var text *C.char
 	found := C.ms_get(h.db, h.columnFamilies[s], unsafe.Pointer(at), bytesAsCChars(l.concatenatedKeys),
-		(*C.uint32_t)(unsafe.SliceData(l.keyLengths)), C.size_t(len(keys)), engine.MaxGetManyBytes, (*C.int64_t)(unsafe.SliceData(l.valueLengths)), &text)
+		(*C.uint32_t)(unsafe.SliceData(l.keyLengths)), C.size_t(len(keys)), engine.MaxGetManyBytes,
+		(*C.int64_t)(unsafe.SliceData(l.valueLengths)), &text)
 	if text != nil {
 		return 0, consumeCError(text)
 	}
@@ -103,7 +106,9 @@ const (
 
 // getByIterator looks up keys with an iterator as long as they are ascending and close together, up to
 // engine.MaxGetManyBytes. It returns the number of keys that it looked up and the total size of their values.
-func (h *nativeDB) getByIterator(l *lookupBuffers, s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (done, bytes int, err error) {
+func (h *nativeDB) getByIterator(
+	l *lookupBuffers, s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator,
+) (done, bytes int, err error) {
 	size := initialIteratorBufferBytes
 	for done < len(keys) && bytes < engine.MaxGetManyBytes {
 		l.setKeys(keys[done:])

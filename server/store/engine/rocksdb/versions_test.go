@@ -17,7 +17,8 @@ import (
 )
 
 var (
-	peerBinaries = flag.String("versions.binaries", "", "comma-separated test binaries of this package, each linked against another RocksDB version (default: this binary)")
+	peerBinaries = flag.String("versions.binaries", "",
+		"comma-separated test binaries of this package, each linked against another RocksDB version (default: this binary)")
 	handoverDir  = flag.String("versions.dir", "", "internal: the directory in which to run one step")
 	handoverStep = flag.Int("versions.step", 0, "internal: the step to run")
 )
@@ -44,7 +45,8 @@ func TestUpgradeAndRollback(t *testing.T) {
 			t.Run(filepath.Base(first)+" to "+filepath.Base(second)+" and back", func(t *testing.T) {
 				dir := t.TempDir()
 				for step, binary := range []string{first, second, first, second} {
-					out, err := exec.Command(binary, "-test.run=^TestUpgradeAndRollback$", "-versions.dir="+dir, "-versions.step="+strconv.Itoa(step)).CombinedOutput()
+					out, err := exec.Command(binary, "-test.run=^TestUpgradeAndRollback$", "-versions.dir="+dir,
+						"-versions.step="+strconv.Itoa(step)).CombinedOutput()
 					if err != nil {
 						t.Fatalf("step %d, %s: %v\n%s", step, binary, err, out)
 					}

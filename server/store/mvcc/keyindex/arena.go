@@ -46,7 +46,10 @@ type arena struct {
 
 func newArena() arena {
 	// Leave the first bytes of the first chunk unused, because an arenaRef of 0 means nil.
-	return arena{chunks: [][]byte{make([]byte, firstArenaChunkBytes)}, nextFreeOffset: arenaAlignmentBytes, maxChunks: maxArenaChunks, freeListBySizeClass: map[int]arenaRef{}}
+	return arena{
+		chunks: [][]byte{make([]byte, firstArenaChunkBytes)}, nextFreeOffset: arenaAlignmentBytes,
+		maxChunks: maxArenaChunks, freeListBySizeClass: map[int]arenaRef{},
+	}
 }
 
 // roundUpToSizeClass rounds a block length up to its size class. There are eight classes between successive

@@ -83,7 +83,8 @@ func (h CheckpointHeader) encode() []byte {
 }
 
 func decodeCheckpointHeader(b []byte) (h CheckpointHeader, err error) {
-	if string(b[:8]) != checkpointMagic || crc32.Checksum(b[:checkpointHeaderBytes-4], crc32cTable) != binary.LittleEndian.Uint32(b[checkpointHeaderBytes-4:]) {
+	if string(b[:8]) != checkpointMagic ||
+		crc32.Checksum(b[:checkpointHeaderBytes-4], crc32cTable) != binary.LittleEndian.Uint32(b[checkpointHeaderBytes-4:]) {
 		return h, fmt.Errorf("offset 0: %w: invalid header", ErrCheckpointCorrupt)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != checkpointVersion {

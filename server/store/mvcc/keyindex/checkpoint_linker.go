@@ -35,7 +35,8 @@ type hashedKey struct {
 func newIndexInserter(x *Index) *indexInserter {
 	l := &indexInserter{
 		index: x, treeBuilder: treeBuilder{tree: &x.tree},
-		batchCh: make(chan keyInsertBatch, maxInsertBatchesInFlight), recycledSliceCh: make(chan []hashedKey, maxInsertBatchesInFlight), doneCh: make(chan struct{}),
+		batchCh:         make(chan keyInsertBatch, maxInsertBatchesInFlight),
+		recycledSliceCh: make(chan []hashedKey, maxInsertBatchesInFlight), doneCh: make(chan struct{}),
 	}
 	for range maxInsertBatchesInFlight - 1 { // one fewer, because the checkpointReader starts with a slice of its own
 		l.recycledSliceCh <- nil

@@ -154,7 +154,8 @@ func (r *checkpointReader) readKey(d *checkpointEntryDecoder) bool {
 	k := &r.currentEntry
 	d.readEntry(k, r.readKeyCount == 0)
 	at := k.newestRev
-	if d.failed || at.Main > r.header.Revision || k.createRev < 0 || k.createRev > at.Main || k.version < 0 || at.Tombstone && k.lease != 0 {
+	if d.failed || at.Main > r.header.Revision || k.createRev < 0 || k.createRev > at.Main || k.version < 0 ||
+		at.Tombstone && k.lease != 0 {
 		return false
 	}
 	id := r.index.newRecordFromCheckpointEntry(k)

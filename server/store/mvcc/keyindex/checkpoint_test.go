@@ -214,7 +214,8 @@ func TestCheckpointWithManyBlocks(t *testing.T) {
 	}
 	for range 60_000 {
 		rev++
-		change(x, fmt.Appendf(nil, "%.*s/%x", r.IntN(20), "/registry/namespaces", r.Uint64()>>r.IntN(50)), Revision{Main: rev}, r.Int64N(50)/49)
+		change(x, fmt.Appendf(nil, "%.*s/%x", r.IntN(20), "/registry/namespaces", r.Uint64()>>r.IntN(50)),
+			Revision{Main: rev}, r.Int64N(50)/49)
 	}
 	checkpoint := imageOf(t, x, rev)
 	if len(checkpoint) < 3*checkpointBlockBytes {

@@ -276,7 +276,8 @@ func useArena(t *testing.T, a arena) {
 		blocks = append(blocks, x)
 	}
 	if len(a.chunks) > 30 || a.standaloneBlocks.count() > len(blocks) {
-		t.Fatalf("%d chunks and %d others for %d blocks: freed ones are not used again", len(a.chunks), a.standaloneBlocks.count(), len(blocks))
+		t.Fatalf("%d chunks and %d others for %d blocks: freed ones are not used again", len(a.chunks),
+			a.standaloneBlocks.count(), len(blocks))
 	}
 }
 

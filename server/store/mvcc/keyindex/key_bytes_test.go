@@ -136,7 +136,8 @@ func comeAndGo(t *testing.T, rnd *rand.Rand, kind func() []byte) {
 }
 
 func appName(rnd *rand.Rand) []byte {
-	return fmt.Appendf(nil, "/registry/%s/namespace-%d/app-%d-%x", []string{"pods", "leases", "events"}[rnd.IntN(3)], rnd.IntN(5), rnd.IntN(9), rnd.IntN(99))
+	return fmt.Appendf(nil, "/registry/%s/namespace-%d/app-%d-%x", []string{"pods", "leases", "events"}[rnd.IntN(3)],
+		rnd.IntN(5), rnd.IntN(9), rnd.IntN(99))
 }
 
 func checkKeys(t *testing.T, x *Index, there map[string]KeyID, rnd *rand.Rand) {
@@ -189,7 +190,8 @@ func BenchmarkIndexMemory(b *testing.B) {
 		{"ascending", func(i int) []byte { return fmt.Appendf(nil, "/registry/bench/%016d", i) }},
 		{"any order", func(i int) []byte { return fmt.Appendf(nil, "/registry/bench/%016d", perm[i]) }},
 		{"pods", func(i int) []byte {
-			return fmt.Appendf(nil, "/registry/pods/namespace-%d/deployment-%d-%08x-%05x", perm[i]%100, perm[i]/100%1000, perm[i]/100%1000*7919, perm[i])
+			return fmt.Appendf(nil, "/registry/pods/namespace-%d/deployment-%d-%08x-%05x", perm[i]%100,
+				perm[i]/100%1000, perm[i]/100%1000*7919, perm[i])
 		}},
 		{"random", func(int) []byte {
 			key := make([]byte, 0, 32)

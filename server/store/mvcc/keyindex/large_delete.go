@@ -156,7 +156,8 @@ func (x *Index) pendingDeleteForKey(id KeyID) *pendingDelete {
 	}
 	newest := x.record(id).newestRevision()
 	for _, d := range x.pendingDeletes {
-		if newest.Before(d.FirstTombstoneRev) && x.matchesDeleteLeaseFilter(&d.LargeDelete, id) && x.keyTable.compareKey(id, d.FromKey) >= 0 && (d.ToKey == nil || x.keyTable.compareKey(id, d.ToKey) < 0) {
+		if newest.Before(d.FirstTombstoneRev) && x.matchesDeleteLeaseFilter(&d.LargeDelete, id) &&
+			x.keyTable.compareKey(id, d.FromKey) >= 0 && (d.ToKey == nil || x.keyTable.compareKey(id, d.ToKey) < 0) {
 			return d
 		}
 	}

@@ -53,7 +53,9 @@ func (s *RevisionSorter) Finish() {
 // header last. Finish must have been called on each sorter, and each sorter's revisions must be newer than
 // those of the sorters before it. onLeasedKey is called for each live key with a lease, even if the error is
 // ErrKeyHistoryTooLarge, and must not retain key.
-func WriteCheckpointFromSorters(w io.WriterAt, h CheckpointHeader, sorters []*RevisionSorter, onLeasedKey func(lease int64, key []byte)) error {
+func WriteCheckpointFromSorters(
+	w io.WriterAt, h CheckpointHeader, sorters []*RevisionSorter, onLeasedKey func(lease int64, key []byte),
+) error {
 	var runs [][]byte
 	for _, s := range sorters {
 		runs = append(runs, s.encodedRuns...)

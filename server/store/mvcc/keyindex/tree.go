@@ -190,7 +190,8 @@ func (t *bPlusTree) estimateKeysInSubtree(node uint32, height int, from, to []by
 			n += t.estimateKeysInSubtree(child, height-1, nil, nil)
 		}
 	}
-	return n + t.estimateKeysInSubtree(b.childNodeIDs[first], height-1, from, nil) + t.estimateKeysInSubtree(b.childNodeIDs[last], height-1, nil, to)
+	return n + t.estimateKeysInSubtree(b.childNodeIDs[first], height-1, from, nil) +
+		t.estimateKeysInSubtree(b.childNodeIDs[last], height-1, nil, to)
 }
 
 func (t *bPlusTree) firstKeyInSubtree(node uint32, height int) KeyID {

@@ -58,7 +58,8 @@ func (b *treeBuilder) buildBranchLevels() {
 // fillBranch sets the children of an empty branch node. Each child must be a subtree of height t.height.
 func (t *bPlusTree) fillBranch(b *branchNode, children []uint32) {
 	for i, child := range children {
-		b.childNodeIDs[i], b.liveKeyCounts[i], b.keyIDs[i] = child, t.countLiveKeysInSubtree(child, t.height, includeStagedChanges), t.firstKeyInSubtree(child, t.height)
+		b.childNodeIDs[i], b.liveKeyCounts[i], b.keyIDs[i] =
+			child, t.countLiveKeysInSubtree(child, t.height, includeStagedChanges), t.firstKeyInSubtree(child, t.height)
 	}
 	b.keyCount = int32(len(children))
 	t.setCommonPrefixLen(&b.nodeKeys, t.computeCommonPrefixLen(&b.nodeKeys))

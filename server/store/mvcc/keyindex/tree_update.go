@@ -135,7 +135,8 @@ func (t *bPlusTree) chooseLeafPrefix(l *leafNode, p arenaRef) {
 	if p != 0 && l.keyCount > 0 {
 		prefix := t.keyTable.sharedPrefixBytes(p)
 		gain := skip - len(prefix)
-		if gain >= 0 && gain*int(l.keyCount) < 2*(sharedPrefixHeaderBytes+skip) && bytes.HasPrefix(t.keyTable.keyBytes(l.keyIDs[0]), prefix) {
+		if gain >= 0 && gain*int(l.keyCount) < 2*(sharedPrefixHeaderBytes+skip) &&
+			bytes.HasPrefix(t.keyTable.keyBytes(l.keyIDs[0]), prefix) {
 			t.setLeafPrefix(l, p)
 			return
 		}

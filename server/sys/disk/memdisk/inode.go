@@ -169,7 +169,10 @@ func (n *inode) clone(seen map[*inode]*inode) *inode {
 	if c := seen[n]; c != nil {
 		return c
 	}
-	c := &inode{data: bytes.Clone(n.data), durableData: bytes.Clone(n.durableData), dirtySectors: maps.Clone(n.dirtySectors), bitRotMaskByOffset: maps.Clone(n.bitRotMaskByOffset)}
+	c := &inode{
+		data: bytes.Clone(n.data), durableData: bytes.Clone(n.durableData), dirtySectors: maps.Clone(n.dirtySectors),
+		bitRotMaskByOffset: maps.Clone(n.bitRotMaskByOffset),
+	}
 	seen[n] = c
 	c.childByName, c.durableChildByName = cloneDirEntries(n.childByName, seen), cloneDirEntries(n.durableChildByName, seen)
 	for _, op := range n.unsyncedDirChanges {

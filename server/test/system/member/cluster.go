@@ -21,7 +21,9 @@ func RequireEqualKVHashes(t *testing.T, members []*Member) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if rev == 0 { // Compare all members at the first member's revision. The members that are read later have reached at least that revision.
+		// Compare all members at the first member's revision. The members that are read later have reached at least
+		// that revision.
+		if rev == 0 {
 			rev = r.Header.Revision
 		}
 	}

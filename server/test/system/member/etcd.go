@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-var etcdBinary = flag.String("member.etcd", "", "etcd binary to use as the source of replicas; the default is the one in KUBEBUILDER_ASSETS")
+var etcdBinary = flag.String("member.etcd", "",
+	"etcd binary to use as the source of replicas; the default is the one in KUBEBUILDER_ASSETS")
 
 // NewEtcdCluster configures a cluster of n etcd members without starting them. It skips the test if there is no
 // etcd binary.

@@ -44,7 +44,8 @@ func Promote(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	Eventually(t, 30*time.Second, func() error {
 		_, err := c.MemberPromote(ContextWithTimeout(t, 10*time.Second), id)
-		if err != nil && !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrUnhealthy) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+		if err != nil && !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) &&
+			!errors.Is(err, rpctypes.ErrUnhealthy) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
 			t.Fatal(err)
 		}
 		return err

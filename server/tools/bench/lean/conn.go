@@ -98,7 +98,9 @@ func Dial(ctx context.Context, addr string, opt Options) (*Conn, error) {
 		netConn: nc, opts: opt,
 		wakeWriterCh: make(chan struct{}, 1), stopCh: make(chan struct{}), settingsReceivedCh: make(chan struct{}),
 		openStreamByID: map[uint32]*http2Stream{}, nextStreamID: 1, sendWindowBytes: initialWindowBytes,
-		peerSettings: peerSettings{initialWindowBytes: initialWindowBytes, maxFrameBytes: initialMaxFrameBytes, maxConcurrentStreams: maxStreamID},
+		peerSettings: peerSettings{
+			initialWindowBytes: initialWindowBytes, maxFrameBytes: initialMaxFrameBytes, maxConcurrentStreams: maxStreamID,
+		},
 	}
 	authority := opt.Authority
 	if authority == "" {

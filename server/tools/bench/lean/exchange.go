@@ -34,10 +34,12 @@ type http2Stream struct {
 	method  string
 	handler responseHandler
 
-	id                     uint32 // id is the HTTP/2 stream ID, or 0 until the stream is opened.
-	sendWindowBytes        int64  // This is the stream-level flow control window for sending.
-	unsentData             []byte // unsentData holds request bytes that flow control has blocked. While it is not empty, an open stream is listed in Conn.streamsAwaitingWindow.
-	sendClosed             bool   // sendClosed is true if no more request data follows unsentData.
+	id              uint32 // id is the HTTP/2 stream ID, or 0 until the stream is opened.
+	sendWindowBytes int64  // This is the stream-level flow control window for sending.
+	// unsentData holds request bytes that flow control has blocked. While it is not empty, an open stream is listed in
+	// Conn.streamsAwaitingWindow.
+	unsentData             []byte
+	sendClosed             bool // sendClosed is true if no more request data follows unsentData.
 	sentEndStream          bool
 	bytesSinceWindowUpdate int // bytesSinceWindowUpdate counts the bytes received since the stream's last WINDOW_UPDATE.
 	responseStatus         responseStatus
@@ -96,7 +98,8 @@ func (c *Conn) openStream(x *http2Stream) error {
 	if c.nextStreamID > maxStreamID {
 		return errStreamIDsExhausted
 	}
-	x.id, x.sendWindowBytes, x.sentEndStream, x.bytesSinceWindowUpdate, x.responseStatus = c.nextStreamID, c.peerSettings.initialWindowBytes, false, 0, responseStatus{}
+	x.id, x.sendWindowBytes, x.sentEndStream, x.bytesSinceWindowUpdate, x.responseStatus =
+		c.nextStreamID, c.peerSettings.initialWindowBytes, false, 0, responseStatus{}
 	c.nextStreamID += 2
 	c.openStreamByID[x.id] = x
 	block := c.headerCache.headerBlockFor(x.method)

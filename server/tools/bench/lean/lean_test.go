@@ -113,7 +113,8 @@ func TestCallsInParallelThroughSmallWindows(t *testing.T) {
 	}
 	callers.Wait()
 	if len(c.openStreamByID)+len(c.streamsAwaitingWindow)+len(c.streamsAwaitingOpen) != 0 {
-		t.Errorf("left over: %d live, %d parked, %d queued", len(c.openStreamByID), len(c.streamsAwaitingWindow), len(c.streamsAwaitingOpen))
+		t.Errorf("left over: %d live, %d parked, %d queued", len(c.openStreamByID), len(c.streamsAwaitingWindow),
+			len(c.streamsAwaitingOpen))
 	}
 }
 
@@ -163,7 +164,8 @@ func TestErrorStatuses(t *testing.T) {
 	if err := c.Invoke(ctx, "/no.Such/Method", &pb.RangeRequest{}, &pb.RangeResponse{}); status.Code(err) != codes.Unimplemented {
 		t.Errorf("unknown method: got %v", err)
 	}
-	if err := c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Value: make([]byte, 5<<20)}, &pb.PutResponse{}); status.Code(err) != codes.ResourceExhausted {
+	if err := c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Value: make([]byte, 5<<20)},
+		&pb.PutResponse{}); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a request above the server's limit: got %v", err)
 	}
 	if err := c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}, &pb.PutResponse{}); err != nil {
@@ -176,7 +178,8 @@ func TestInvokeHonorsContext(t *testing.T) {
 	c, ctx := connect(t, addr, Options{})
 	short, cancel := context.WithCancel(ctx)
 	go func() { <-e.entered; cancel() }()
-	if err := c.Invoke(short, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{}, &pb.CompactionResponse{}); status.Code(err) != codes.Canceled {
+	if err := c.Invoke(short, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{},
+		&pb.CompactionResponse{}); status.Code(err) != codes.Canceled {
 		t.Errorf("got %v", err)
 	}
 	if err := c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{}, &pb.PutResponse{}); err != nil {
@@ -259,7 +262,8 @@ func TestServerStopFailsCalls(t *testing.T) {
 	s, e, addr := serve(t)
 	c, ctx := connect(t, addr, Options{})
 	go func() { <-e.entered; s.Stop() }()
-	if err := c.Invoke(ctx, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{}, &pb.CompactionResponse{}); status.Code(err) != codes.Unavailable {
+	if err := c.Invoke(ctx, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{},
+		&pb.CompactionResponse{}); status.Code(err) != codes.Unavailable {
 		t.Errorf("got %v", err)
 	}
 	if err := c.StartCall(&UnaryCall{Method: pb.KV_Put_FullMethodName, Request: &pb.PutRequest{}}); status.Code(err) != codes.Unavailable {

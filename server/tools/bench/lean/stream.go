@@ -20,9 +20,11 @@ type Stream struct {
 
 	stateChangedCh chan struct{} // This channel is signaled when data arrives or the stream finishes.
 	// Conn.mu guards the following fields.
-	recvBuf                  []byte
-	consumedBytes            int // consumedBytes is the length of the prefix of recvBuf that Receive has already decoded.
-	flowControlReleasedBytes int // flowControlReleasedBytes is the length of the prefix of recvBuf for which flow control credit has already been released.
+	recvBuf       []byte
+	consumedBytes int // consumedBytes is the length of the prefix of recvBuf that Receive has already decoded.
+	// flowControlReleasedBytes is the length of the prefix of recvBuf for which flow control credit has already been
+	// released.
+	flowControlReleasedBytes int
 	finished                 bool
 	finalErr                 error // finalErr is io.EOF if the stream finished successfully.
 }
@@ -105,7 +107,9 @@ func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 		}
 		return true, err
 	}
-	s.releaseRecvWindow(len(s.recvBuf)) // Return flow control credit for the incomplete message too. Otherwise a message larger than the window could never arrive.
+	// Return flow control credit for the incomplete message too. Otherwise a message larger than the window could never
+	// arrive.
+	s.releaseRecvWindow(len(s.recvBuf))
 	switch {
 	case !s.finished:
 		return false, nil
@@ -132,7 +136,8 @@ func (s *Stream) onResponseData(b []byte) {
 	if len(s.recvBuf)+len(b) > math.MaxInt32 {
 		return // Drop the data, because the server has sent more than the largest possible flow control window allows.
 	}
-	if s.consumedBytes > len(s.recvBuf)/2 { // Compact the buffer only when more than half of it has been consumed, to amortize the cost of the copy.
+	// Compact the buffer only when more than half of it has been consumed, to amortize the cost of the copy.
+	if s.consumedBytes > len(s.recvBuf)/2 {
 		s.recvBuf = append(s.recvBuf[:0], s.recvBuf[s.consumedBytes:]...)
 		s.flowControlReleasedBytes -= s.consumedBytes
 		s.consumedBytes = 0

@@ -28,7 +28,8 @@ func TestTLS(t *testing.T) {
 	roots.AddCert(lender.Certificate())
 	c, ctx := connect(t, addr, Options{TLS: &tls.Config{RootCAs: roots}})
 	var reply pb.PutResponse
-	if err := c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("k")}, &reply); err != nil || string(reply.PrevKv.Key) != "k" {
+	if err := c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("k")}, &reply); err != nil ||
+		string(reply.PrevKv.Key) != "k" {
 		t.Errorf("got %v, %v", &reply, err)
 	}
 	if _, err := Dial(ctx, addr, Options{TLS: &tls.Config{}}); err == nil {
@@ -163,7 +164,9 @@ func TestMalformedResponses(t *testing.T) {
 			return trailers(fr, s, ok, hpack.HeaderField{Name: "grpc-status", Value: "0"})
 		}, codes.Internal},
 		"bad headers": {func(fr *http2.Framer, s uint32) error {
-			return fr.WriteHeaders(http2.HeadersFrameParam{StreamID: s, BlockFragment: []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, EndHeaders: true})
+			return fr.WriteHeaders(http2.HeadersFrameParam{
+				StreamID: s, BlockFragment: []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, EndHeaders: true,
+			})
 		}, codes.Internal},
 		"window": {func(fr *http2.Framer, s uint32) error { return fr.WriteWindowUpdate(0, 1<<31-1) }, codes.Internal},
 	} {
