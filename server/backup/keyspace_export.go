@@ -94,10 +94,11 @@ func (e *keyspaceExporter) listKeyspaces(ctx context.Context) ([]*metastorepb.Ke
 		return nil, err
 	}
 	for _, k := range r.GetKeyspaces() {
-		// Unlike an import, a reloading replica may have had clients and data. A backup without it would pass for
+		// Unlike an import, a reloading replica has had clients and data. A backup without it would pass for
 		// complete, and could displace the last one that has it.
 		if k.Reloading {
-			return nil, fmt.Errorf("keyspace %s is a replica that is loading a snapshot; retry later", k.Name)
+			return nil, fmt.Errorf("keyspace %s is a replica that is loading a snapshot; retry later, or, "+
+				"if its source is gone, delete the keyspace and restore it from an earlier backup", k.Name)
 		}
 	}
 	return slices.DeleteFunc(r.GetKeyspaces(), func(k *metastorepb.Keyspace) bool {

@@ -144,7 +144,12 @@ func TestWriteFingerprintCoversAllKeyspaces(t *testing.T) {
 	}
 }
 
-func TestListReportsAReloadingReplicaAsNotImporting(t *testing.T) {
+func TestListReportsOnlyAReplicasFirstLoadAsImporting(t *testing.T) {
+	t.Run("first load", func(t *testing.T) { testListOfLoadingReplica(t, 0, true) })
+	t.Run("reload", func(t *testing.T) { testListOfLoadingReplica(t, 1, false) })
+}
+
+func testListOfLoadingReplica(t *testing.T, syncedAtUnixMillis int64, importing bool) {
 	b := newMember(t, watch.Options{})
 	if _, err := b.FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
@@ -159,6 +164,7 @@ func TestListReportsAReloadingReplicaAsNotImporting(t *testing.T) {
 	propose(state.DefaultKeyspace, state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{}, false))
 	id := b.m.KeyspaceByName("a").ID()
 	starting := &state.Replication{Phase: state.PhaseStarting, Source: &state.ReplicaSource{}, Session: 1}
+	starting.SyncedAtUnixMillis = syncedAtUnixMillis
 	propose(id, state.NewSetReplicationCommand(starting, 0))
 	propose(id, state.NewReplicaDiscardCommand(1, 0, 100, -1))
 	s, err := New(b, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})
@@ -166,8 +172,8 @@ func TestListReportsAReloadingReplicaAsNotImporting(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, err := admin.NewKeyspacesServer(s.adminOptions()).List(t.Context(), &metastorepb.KeyspaceListRequest{})
-	if err != nil || len(r.Keyspaces) != 1 || r.Keyspaces[0].Importing || !r.Keyspaces[0].Reloading {
-		t.Errorf("got %v, %v; want one keyspace that is reloading, and not importing", r, err)
+	if err != nil || len(r.Keyspaces) != 1 || r.Keyspaces[0].Importing != importing || r.Keyspaces[0].Reloading == importing {
+		t.Errorf("got %v, %v; want one keyspace with importing %t and reloading %t", r, err, importing, !importing)
 	}
 }
 

@@ -277,7 +277,8 @@ func (s *KeyspacesServer) keyspaceToProto(k *state.Keyspace) *metastorepb.Keyspa
 	case state.Absent:
 		return out
 	case state.Reloading:
-		out.Reloading = true
+		out.Importing = k.IsFirstLoad()
+		out.Reloading = !out.Importing
 	case state.Forwarding, state.Fenced, state.Paused, state.Writable:
 	}
 	api := s.opts.DefaultServer.TenantServerFor(k)

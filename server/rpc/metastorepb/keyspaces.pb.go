@@ -133,8 +133,8 @@ type Keyspace struct {
 	UsersRevision uint64 `protobuf:"varint,14,opt,name=users_revision,json=usersRevision,proto3" json:"users_revision,omitempty"`
 	// The size of settings.client_ca, even if the response omits it. Older members report 0.
 	ClientCaBytes int64 `protobuf:"varint,15,opt,name=client_ca_bytes,json=clientCaBytes,proto3" json:"client_ca_bytes,omitempty"`
-	// The keyspace is a replica that is loading a snapshot of its source, and cannot be read until it has
-	// finished. Older members report importing instead.
+	// The keyspace is a replica that is loading a new snapshot of its source, and cannot be read until it has
+	// finished. A replica's first load is reported as importing, as older members report every load.
 	Reloading     bool `protobuf:"varint,16,opt,name=reloading,proto3" json:"reloading,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -65,9 +65,10 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 			resp.More = true
 			continue
 		case state.Reloading:
-			// The client keeps what it has of a reloading tenant. The response does not promise more, because one
-			// tenant's load would then hold up the recovery points of all others.
 			if s.Name != DefaultKeyspaceName {
+				if err := k.addReloadingTenant(resp); err != nil {
+					return nil, fmt.Errorf("describe keyspace %q: %w", s.Name, err)
+				}
 				continue
 			}
 		case state.Forwarding, state.Fenced, state.Paused, state.Writable:
@@ -156,6 +157,21 @@ func (k *keyspaceReader) readChanges() error {
 	var err error
 	k.changesToSend.Position.Sum, err = k.checksumAtRevision(latest)
 	return errors.Join(err, k.addKeyspaceDescription())
+}
+
+// addReloadingTenant accounts for a replica whose keys cannot be read. A client that knows the keyspace keeps its last
+// contents, so that one tenant's load does not hold up the recovery points of all others. No response may pass for a
+// recovery point if the client would not know that the keyspace exists.
+func (k *keyspaceReader) addReloadingTenant(resp *metastorepb.ChangesResponse) error {
+	switch p := k.requestedPosition; {
+	case p == nil:
+		resp.More = resp.More || !k.Keyspace.IsFirstLoad()
+	case p.Description == 0: // as at the start of a base snapshot, which must list the keyspace as incomplete
+		k.changesToSend = &metastorepb.KeyspaceChanges{Position: proto.CloneOf(p), AfterRevision: p.Revision}
+		resp.Keyspaces = append(resp.Keyspaces, k.changesToSend)
+		return k.addKeyspaceDescription()
+	}
+	return nil
 }
 
 // errHistoryDiverged means that the keyspace's revisions differ from those that the client has read. This

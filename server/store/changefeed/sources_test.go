@@ -65,7 +65,7 @@ func TestReloadingReplicaIsNotDeletedAndHoldsUpNoOtherKeyspace(t *testing.T) {
 		m.must(cursor.ApplyResponse(r))
 		return r
 	}
-	starting := &state.Replication{Phase: state.PhaseStarting, Source: &state.ReplicaSource{}, Session: 1}
+	starting := &state.Replication{Phase: state.PhaseStarting, Source: &state.ReplicaSource{}, Session: 1, SyncedAtUnixMillis: 1}
 	inReplica(state.NewSetReplicationCommand(starting, 0))
 	read()
 
@@ -74,6 +74,18 @@ func TestReloadingReplicaIsNotDeletedAndHoldsUpNoOtherKeyspace(t *testing.T) {
 	if r := read(); len(r.Deleted) > 0 || r.More || len(r.Keyspaces) != 1 || cursor.KeyspaceByName("one") == nil {
 		t.Errorf("during the load: got %v; want only the change of the default keyspace", r)
 	}
+
+	cursor.BeginBaseSnapshot()
+	var base Cursor // what a restore that starts from this base snapshot knows
+	m.must(base.ApplyResponse(read()))
+	if base.KeyspaceByName("one") == nil || base.HasReceivedAllKeys() {
+		t.Error("a base snapshot from during the load passes for complete without the replica")
+	}
+	known := cursor
+	if cursor = (Cursor{ClusterID: 7}); !read().More {
+		t.Error("a new client gets a recovery point without the replica")
+	}
+	cursor = known
 
 	inReplica(state.NewReplicaFinishLoadCommand(1))
 	if r := read(); len(r.Keyspaces) != 1 || r.Keyspaces[0].Beginning != metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP {

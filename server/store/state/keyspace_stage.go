@@ -104,6 +104,12 @@ const (
 	Writable
 )
 
+// IsFirstLoad reports whether the keyspace is a replica that is loading a snapshot and has never caught up with its
+// source. Like an import, it has no earlier contents that a backup should have.
+func (k *Keyspace) IsFirstLoad() bool {
+	return k.Availability() == Reloading && k.Replication().SyncedAtUnixMillis == 0
+}
+
 // Availability returns the keyspace's availability in its Raft group.
 func (k *Keyspace) Availability() Availability {
 	stage, r := k.Stage(), k.Replication()
