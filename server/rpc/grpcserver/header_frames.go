@@ -2,8 +2,11 @@ package grpcserver
 
 import (
 	"context"
+	"log"
 	"net/http"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -48,8 +51,15 @@ func (r *connReader) handleHeaderFragment(id uint32, b []byte, last bool) error 
 	return err
 }
 
+// logsHeaderFields completes the frame log of package http2, which shows header fields only if it decodes them itself.
+// etcd's TestAuthority reads this log.
+var logsHeaderFields = strings.Contains(os.Getenv("GODEBUG"), "http2debug=2")
+
 // onHeaderField is the HPACK decoder's callback for each field.
 func (r *connReader) onHeaderField(f hpack.HeaderField) {
+	if logsHeaderFields {
+		log.Printf("http2: decoded hpack field %+v", f)
+	}
 	r.headerFieldBytes += int(f.Size())
 	if f.Name == "grpc-timeout" {
 		r.grpcTimeoutValue = f.Value
