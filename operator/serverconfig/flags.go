@@ -33,6 +33,7 @@ var flagByName = indexByName(
 		"discovery-fallback"),
 	owned("use spec.repair.quorumLoss or kubectl metastore recover",
 		"force-new-cluster", "force-new-cluster-once"),
+	owned("use a MetaStoreRestore with spec.source.etcdSnapshot", "convert-etcd-data"),
 	owned("the member would exit instead of serving", "help", "version"),
 	owned("use spec.engine", "storage-engine"),
 	owned("use spec.server.quotaBackendBytes", "quota-backend-bytes"),

@@ -20,6 +20,9 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 	if err := n.dataDir.RemoveTempFiles(); err != nil {
 		return err
 	}
+	if err := n.dataDir.FinishEtcdConversion(); err != nil {
+		return err
+	}
 	m := n.dataDir.Metadata()
 	ready := m.IsInitialized
 	if m.RestoreInProgress {

@@ -131,7 +131,7 @@ func TestScriptChangesMemberDir(t *testing.T) {
 		"moved in by mistake":    {script: moveIn, goal: "To keep", keys: 1},
 		"copied over":            {script: `cp -R spare/member "$D"`, goal: "To serve that data"},
 		"moved into empty":       {script: `rm -r "$D"/*; mv spare/member "$D"`, goal: "To serve that data"},
-		"etcd's copied over":     {script: `echo bbolt > "$D/member/snap/db"`, goal: "To serve that database"},
+		"etcd's copied over":     {script: `echo bbolt > "$D/member/snap/db"`, goal: "To keep", keys: 1},
 		"deleted":                {script: `rm -r "$D/member"`, goal: "To wipe"},
 		"deleted by mistake":     {script: `rm -r "$D/member"`, goal: "To keep", keys: 1},
 	} {

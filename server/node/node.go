@@ -118,6 +118,9 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	if n.auditLog, err = audit.Open(n.cfg.Audit, n.cfg.Logger); err != nil {
 		return &exit.Error{Code: exit.InvalidUsage, Err: err}
 	}
+	if err := storage.ConvertEtcdDataDir(ctx, disk.OS(), *n.cfg); err != nil {
+		return err
+	}
 	dir, err := datadir.Open(disk.OS(), n.cfg.DataDir)
 	if err != nil {
 		return err

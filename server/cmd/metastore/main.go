@@ -96,7 +96,7 @@ func executeRootCommand(args []string) error {
 }
 
 func newRootCommand() *cobra.Command {
-	var f serverflags.Flags
+	f := serverflags.Flags{StandsInForEtcd: standsInForEtcd()}
 	root := &cobra.Command{
 		Use:           "metastore",
 		Long:          rootLongHelp(),
@@ -156,7 +156,6 @@ func runMember(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	} else if err != nil {
 		return usageError(err)
 	}
-	c.WritesEtcdDBPlaceholder = c.WritesEtcdDBPlaceholder || standsInForEtcd()
 	c.HeapLimitBytes = setGoMemoryLimit(&c)
 	started, stopPacing := goheap.Tune(c.HeapLimitBytes)
 	defer stopPacing()

@@ -49,6 +49,12 @@ type Config struct {
 	SocketOptions                     transport.SocketOpts
 	SecurityConfig
 
+	// StandsInForEtcd is true if the binary was started under etcd's name.
+	StandsInForEtcd bool
+	// ConvertEtcdData allows the member to convert an etcd data directory at startup.
+	ConvertEtcdData bool
+	// EtcdWALDir is etcd's --wal-dir, which only that conversion reads.
+	EtcdWALDir string
 	// WritesEtcdDBPlaceholder is true if the member may be a drop-in replacement for etcd, because it has etcd's name
 	// or no MetaStore-specific setting. Scripts written for etcd may then inspect its data directory.
 	WritesEtcdDBPlaceholder bool

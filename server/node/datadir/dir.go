@@ -27,6 +27,7 @@ import (
 //	engine-N/ the engines of group N
 //	tmp/      temporary files for transfers; removed at every start
 //	member/   a placeholder for scripts written for etcd; see placeholder.go
+//	replaced/ earlier data, which only the user deletes; see member_dir.go and etcd_conversion.go
 //
 // The directory may also contain unrelated files.
 const (
@@ -67,24 +68,32 @@ func Open(f disk.FS, dir string) (*Dir, error) {
 	if err := rejectEtcdDir(f, dir); err != nil {
 		return nil, err
 	}
+	d, err := lock(f, dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.readMetadata(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	if err := d.checkEtcdMemberDir(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// lock creates the data directory if necessary, and locks it.
+func lock(f disk.FS, dir string) (*Dir, error) {
 	if err := f.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
-	lock, err := f.Lock(path.Join(dir, lockFileName))
+	fileLock, err := f.Lock(path.Join(dir, lockFileName))
 	if errors.Is(err, disk.ErrLocked) {
 		return nil, exit.Errorf(exit.DataDirLocked, "the data directory %s is in use by another process", dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the data directory: %w", err)
 	}
-	d := &Dir{fs: f, path: dir, fileLock: lock}
-	if err := d.readMetadata(); err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
-	if err := d.checkEtcdMemberDir(); err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
-	return d, nil
+	return &Dir{fs: f, path: dir, fileLock: fileLock}, nil
 }
 
 // Close releases the directory's lock.

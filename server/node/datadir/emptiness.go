@@ -91,7 +91,7 @@ func RequireEmpty(f disk.FS, dir string) error {
 		return fmt.Errorf("list the data directory: %w", err)
 	}
 	d := &Dir{fs: f, path: dir}
-	if err := d.readMetadata(); err == nil && d.metadata != nil && d.metadata.RestoreInProgress {
+	if err := d.readMetadata(); err == nil && d.Metadata().RestoreInProgress && d.Metadata().EtcdConversionID == "" {
 		return nil
 	}
 	if i := slices.IndexFunc(names, makesDirNonEmpty); i >= 0 {

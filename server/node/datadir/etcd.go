@@ -7,7 +7,9 @@ import (
 	"path"
 	"slices"
 
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/sys/disk"
 )
 
@@ -25,31 +27,65 @@ func rejectEtcdDir(f disk.FS, dir string) error {
 		return exit.Errorf(exit.WrongDataDir, "%s contains only the member/ subdirectory of a data directory, but %s. %s",
 			dir, dataLocationHint, d.adviceForCopiedEtcdDBFile(p))
 	}
-	return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to etcd; to start with its data, shut etcd down gracefully "+
-		"and create a new data directory: metastore snapshot restore %s --skip-hash-check --data-dir=NEW",
-		dir, path.Join(dir, etcdSnapDir, etcdDBFileName))
+	return belongsToEtcdError(dir)
 }
 
-// DefaultPath returns NAME.metastore, the data directory to use if --data-dir is not set.
-//
-// It returns an error if NAME.metastore is unused but etcd's default directory, NAME.etcd, is not empty. In
-// that case the member is replacing etcd and must not start without etcd's data.
-func DefaultPath(f disk.FS, name string) (string, error) {
-	dir, etcdDir := name+".metastore", name+".etcd"
-	if names, err := f.List(dir); err == nil && slices.Contains(names, markerFileName) {
+// belongsToEtcdError advises a flag rather than a restore command. The conversion takes the members from the
+// directory, so the same advice is right on every member.
+func belongsToEtcdError(dir string) error {
+	return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to etcd; if it was just restored, or is that of a stopped "+
+		"single-member cluster, start the member with: --convert-etcd-data", dir)
+}
+
+// DefaultPath returns the data directory to use if --data-dir is not set: NAME.metastore if a member has used it.
+// Otherwise, a member that stands in for etcd uses etcd's default, NAME.etcd, where etcdutl restores to. Any other
+// member uses NAME.metastore, but refuses to start empty if NAME.etcd has data.
+func DefaultPath(f disk.FS, c *config.Config) (string, error) {
+	dir := c.Name + ".metastore"
+	etcdDir := c.Name + ".etcd"
+	names, err := f.List(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
+	isUsed := slices.Contains(names, markerFileName) || slices.ContainsFunc(names, isDataEntry)
+	switch {
+	case isUsed && c.StandsInForEtcd:
+		return dir, rejectSecondDefaultDir(f, dir, etcdDir, c.EtcdWALDir)
+	case isUsed:
+		return dir, nil
+	case c.StandsInForEtcd:
+		return etcdDir, nil
+	}
+	names, err = f.List(etcdDir)
+	isEmpty := err == nil && !slices.ContainsFunc(names, makesDirNonEmpty)
+	if isEmpty || errors.Is(err, fs.ErrNotExist) {
 		return dir, nil
 	}
+	flags := "--data-dir=" + shellQuotePath(etcdDir)
+	if !slices.Contains(names, markerFileName) {
+		flags += " --convert-etcd-data"
+	}
+	return "", exit.Errorf(exit.WrongDataDir, "--data-dir is not set, and etcd's default data directory %s exists; to use its data, "+
+		"set %s\nTo start empty instead, set --data-dir=%s", etcdDir, flags, shellQuotePath(dir))
+}
+
+// rejectSecondDefaultDir returns an error if etcdDir may be meant to replace dir. The directory of an etcd that has
+// run is not: it is left over from the migration to dir.
+func rejectSecondDefaultDir(f disk.FS, dir, etcdDir, walDir string) error {
 	names, err := f.List(etcdDir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(names, makesDirNonEmpty) {
-		return dir, nil
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	advice := fmt.Sprintf("to migrate its data, shut etcd down gracefully and run, with this member's flags: metastore snapshot "+
-		"restore %s --skip-hash-check --data-dir=%s",
-		shellQuotePath(etcdDir, etcdSnapDir, etcdDBFileName), shellQuotePath(dir))
-	if slices.Contains(names, markerFileName) {
-		advice = "it contains MetaStore data; to use that data, set --data-dir=" + shellQuotePath(etcdDir)
+	isRestored := slices.Contains(names, markerFileName)
+	if err == nil && !isRestored {
+		isRestored, err = etcdsnap.IsRestoredDataDir(etcdDir, walDir)
 	}
-	return "", exit.Errorf(exit.WrongDataDir,
-		"--data-dir is not set, and etcd's default data directory %s exists; %s\nTo start empty instead, set --data-dir=%s",
-		etcdDir, advice, shellQuotePath(dir))
+	if err != nil {
+		return fmt.Errorf("--data-dir is not set; check %s: %w", etcdDir, err)
+	}
+	if !isRestored {
+		return nil
+	}
+	return exit.Errorf(exit.WrongDataDir, "--data-dir is not set, and both %s and %s have data, as after a restore; "+
+		"move one away, or choose with --data-dir=%s or --data-dir=%s", etcdDir, dir, shellQuotePath(etcdDir), shellQuotePath(dir))
 }

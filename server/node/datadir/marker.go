@@ -51,6 +51,9 @@ type MemberMetadata struct {
 	// RestoreInProgress is true while a restore into this directory is incomplete. No member can start on the
 	// directory, but another restore may overwrite it.
 	RestoreInProgress bool `json:"restoring,omitempty"`
+	// EtcdConversionID is set, together with RestoreInProgress, while an etcd data directory is being converted; see
+	// etcd_conversion.go.
+	EtcdConversionID string `json:"converting,omitempty"`
 	// ForceNewClusterToken is the last value of --force-new-cluster-once that the member has started with.
 	// Only a different value forces a new cluster.
 	ForceNewClusterToken string `json:"forced,omitempty"`

@@ -110,3 +110,13 @@ func TestMarkerInitialLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestMarkerOfAConversion(t *testing.T) {
+	const dir = "testdata/converting"
+	if m, err := ReadMetadata(disk.Overlay(), dir); err != nil || m.EtcdConversionID != "MZXW6YTBOI2DKNRXGY3TQOJQGE" {
+		t.Errorf("got %+v, %v", m, err)
+	}
+	if RequireEmpty(disk.Overlay(), dir) == nil {
+		t.Error("a restore may overwrite the directory")
+	}
+}

@@ -25,6 +25,9 @@ const dataLocationHint = "unlike etcd, MetaStore keeps its data next to member/,
 // that the script may have intended. None of the commands deletes anything.
 func (d *Dir) checkEtcdMemberDir() error {
 	m := d.Metadata()
+	if m.EtcdConversionID != "" && HasEtcdDatabase(d.fs, d.path) {
+		return belongsToEtcdError(d.path) // The conversion was interrupted before it took effect.
+	}
 	if !d.HasMetadata() || m.RestoreInProgress {
 		return nil
 	}
@@ -32,9 +35,8 @@ func (d *Dir) checkEtcdMemberDir() error {
 	var problem string
 	switch {
 	case errors.Is(err, errNotEtcdDBPlaceholder):
-		problem = fmt.Sprintf("holds an etcd database, but %s. To serve that database, run metastore snapshot restore %s "+
-			"--skip-hash-check --data-dir=NEW with this member's flags, and then: %s",
-			dataLocationHint, shellQuotePath(d.path, etcdSnapDir, etcdDBFileName), d.shellCommandToReplaceData())
+		problem = fmt.Sprintf("holds an etcd database, but %s. To serve that database, add the flag --convert-etcd-data and run: %s",
+			dataLocationHint, d.shellCommandToMoveDataAside())
 	case err != nil:
 		return fmt.Errorf("check the data directory: %w", err)
 	case p == nil && (m.EtcdDBPlaceholderID == "" || m.EtcdDBPlaceholderID == noEtcdDBPlaceholderID), p != nil && p.matchesMetadata(m):
@@ -64,7 +66,8 @@ func (d *Dir) adviceForCopiedEtcdDBFile(p *etcdDBPlaceholder) string {
 		}
 		return fmt.Sprintf("Its data is still in %s. To serve that data, run: %s", dir, command)
 	}
-	return "To serve a snapshot, run metastore snapshot restore with --data-dir=NEW, and then: " + d.shellCommandToReplaceData()
+	return "To serve a snapshot, restore the same file on every member into a directory NEW, with that member's --name, " +
+		"--initial-cluster, --initial-cluster-token and --initial-advertise-peer-urls, and then run: " + d.shellCommandToReplaceData()
 }
 
 // shellCommandToReplaceData returns a shell command, for use in error messages, that moves this directory's

@@ -35,7 +35,7 @@ func (d *Dir) pathsCreatedByMember(name string) (paths []string, createdAll bool
 	case path.Join(etcdSnapDir, etcdDBFileName):
 		_, err := d.readEtcdDBPlaceholder()
 		createdAll = err == nil
-	case tmpDirName, etcdMemberDir, etcdSnapDir, AutoTLSDirName:
+	case tmpDirName, etcdMemberDir, etcdSnapDir, etcdWALDir, AutoTLSDirName:
 		children, err := d.fs.List(path.Join(d.path, name))
 		createdAll = err == nil
 		for _, child := range children {

@@ -30,6 +30,7 @@ import (
 const (
 	etcdMemberDir         = "member"
 	etcdSnapDir           = etcdMemberDir + "/snap"
+	etcdWALDir            = etcdMemberDir + "/wal"
 	etcdDBFileName        = "db"
 	etcdDBPlaceholderText = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
 
@@ -127,7 +128,8 @@ func (d *Dir) writeEtcdDBPlaceholder(p etcdDBPlaceholder) error {
 		return err
 	}
 	dir := path.Join(d.path, etcdSnapDir)
-	if err := d.fs.MkdirAll(dir); err != nil {
+	// RKE2 checks for member/wal instead of the file.
+	if err := errors.Join(d.fs.MkdirAll(dir), d.fs.MkdirAll(path.Join(d.path, etcdWALDir))); err != nil {
 		return err
 	}
 	if err := disk.WriteFileAtomic(d.fs, dir, etcdDBFileName, fmt.Appendf(nil, "%s%s\n", etcdDBPlaceholderText, line)); err != nil {
@@ -136,8 +138,8 @@ func (d *Dir) writeEtcdDBPlaceholder(p etcdDBPlaceholder) error {
 	return errors.Join(d.fs.SyncDir(path.Join(d.path, etcdMemberDir)), d.Sync())
 }
 
-// removeEtcdDBPlaceholder removes the placeholder file at member/snap/db, and also its two parent directories
-// if they are then empty.
+// removeEtcdDBPlaceholder removes the placeholder file at member/snap/db, and also member/ if it then holds
+// no files.
 func (d *Dir) removeEtcdDBPlaceholder() error {
 	p, err := d.readEtcdDBPlaceholder()
 	if errors.Is(err, errNotEtcdDBPlaceholder) {
@@ -146,11 +148,21 @@ func (d *Dir) removeEtcdDBPlaceholder() error {
 	if err == nil && p != nil {
 		err = d.fs.Remove(path.Join(d.path, etcdSnapDir, etcdDBFileName))
 	}
-	for _, dir := range []string{etcdSnapDir, etcdMemberDir} {
-		dir = path.Join(d.path, dir)
-		if names, listErr := d.fs.List(dir); err == nil && listErr == nil && len(names) == 0 {
-			err = d.fs.RemoveAll(dir)
+	if err != nil {
+		return err
+	}
+	return d.removeEmptyDirs(path.Join(d.path, etcdSnapDir), path.Join(d.path, etcdWALDir), path.Join(d.path, etcdMemberDir))
+}
+
+// removeEmptyDirs removes, in order, those of the directories that exist and are empty.
+func (d *Dir) removeEmptyDirs(dirs ...string) error {
+	for _, dir := range dirs {
+		if names, err := d.fs.List(dir); err != nil || len(names) > 0 {
+			continue
+		}
+		if err := d.fs.RemoveAll(dir); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }

@@ -35,6 +35,9 @@ type RestoreOptions struct {
 	// AdditionalKeyspaces, the level is at least state.FeatureLevelReplicas. Their settings that need a level above the
 	// limit are dropped.
 	MaxFeatureLevel state.FeatureLevel
+
+	// continuesCluster is set if the file is the current data of a single-member etcd. That cluster keeps its ID.
+	continuesCluster bool
 }
 
 // Restore creates a data directory with the keys, history and leases of a snapshot. The directory is for one
@@ -69,10 +72,10 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err != nil {
 		return err
 	}
-	b := sizing.New(&c)
-	b.DetectVolumeSize()
-	s := New(dir, Options{Config: &c, ResourceBudgets: b, Metrics: metrics.New()})
-	err = s.restoreFromSnapshot(ctx, file, o, id)
+	s := newForRestore(dir, &c)
+	if err = s.restoreFromSnapshot(ctx, file, o, id); err == nil {
+		err = dir.UpdateMetadata(s.MarkInitialized)
+	}
 	if err = errors.Join(exit.WithCode(err), s.closeEnginesAndWAL()); err != nil {
 		return errors.Join(err, dir.AbortRestore(), dir.Close())
 	}
@@ -85,16 +88,23 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	return nil
 }
 
+func newForRestore(dir *datadir.Dir, c *config.Config) *Storage {
+	b := sizing.New(c)
+	b.DetectVolumeSize()
+	return New(dir, Options{Config: c, ResourceBudgets: b, Metrics: metrics.New()})
+}
+
 // restoreFromSnapshot imports the snapshot and writes the initial state, with the new cluster's members and
 // an empty log. The state includes the members' names, which marks them as having started. A member that was
 // accidentally not restored is therefore treated as having lost its data, and fails instead of starting
-// empty.
+// empty. The caller marks the data directory as initialized.
 func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity) error {
 	m := datadir.MemberMetadata{
 		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: s.opts.Config.StorageEngine,
-		InitialClusterToken: s.opts.Config.InitialClusterToken,
+		InitialClusterToken: s.opts.Config.ClusterToken(),
 		ClusterID:           strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
 		RestoreInProgress: true, InitialFeatureLevel: min(id.InitialFeatureLevel, cmp.Or(o.MaxFeatureLevel, id.InitialFeatureLevel)),
+		EtcdConversionID: s.DataDir.Metadata().EtcdConversionID,
 	}
 	o.AdditionalKeyspaces = s.withSettingsUpTo(m.InitialFeatureLevel, o.AdditionalKeyspaces)
 	for _, k := range o.AdditionalKeyspaces {
@@ -121,7 +131,7 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		m.ClusterID = strconv.FormatUint(clusterID, 16)
 		m.FeatureLevel = max(m.FeatureLevel, int(file.CopiedFeatureLevel()))
-		return s.MarkInitialized(m)
+		return nil
 	})
 }
 
@@ -146,6 +156,9 @@ func (s *Storage) importSnapshot(
 	if err := s.importKeyspaces(ctx, e, o, rev, &digest); err != nil {
 		return 0, err
 	}
-	clusterID := id.RestoredClusterID(uint64(digest))
+	clusterID := id.ClusterID
+	if !o.continuesCluster {
+		clusterID = id.RestoredClusterID(uint64(digest))
+	}
 	return clusterID, state.BootstrapEngine(e, state.FirstGroup, rev, clusterID, id.InitialMembers)
 }

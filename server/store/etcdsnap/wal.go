@@ -37,7 +37,10 @@ func checkDatabaseNotBehindWAL(path string) error {
 		if index, err = readConsistentIndex(path); err != nil {
 			return err
 		}
-		err = checkNoWritesAfterIndex(segments, index)
+		var w *walSummary
+		if w, err = readWAL(segments, index); err == nil {
+			err = w.checkWritesApplied(index)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf(
@@ -62,7 +65,11 @@ func listWALSegments(path string) ([]string, error) {
 	if !isMemberDB(abs) {
 		return nil, nil
 	}
-	dir := filepath.Join(filepath.Dir(filepath.Dir(abs)), "wal")
+	return listSegmentsIn(filepath.Join(filepath.Dir(filepath.Dir(abs)), "wal"))
+}
+
+// listSegmentsIn returns the WAL files in a directory, which may be missing, oldest first.
+func listSegmentsIn(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -90,64 +97,104 @@ func readConsistentIndex(path string) (index uint64, err error) {
 	return index, errors.Join(err, f.Close())
 }
 
-// checkNoWritesAfterIndex returns an error if etcd's WAL has writes after the given Raft index. Entries
-// beyond the commit index recorded in the WAL count too: they may have been acknowledged, because etcd
-// responds without first syncing the commit index.
-func checkNoWritesAfterIndex(segments []string, index uint64) error {
+// walSummary is what etcd's WAL says about its data directory. Entries beyond the commit index recorded in the WAL
+// count too: they may have been acknowledged, because etcd responds without first syncing the commit index.
+type walSummary struct {
+	metadata                 pb.Metadata
+	lastIndex, snapshotIndex uint64
+	// unappliedWrites holds the indexes of the entries that change data and that the database lacks.
+	unappliedWrites   []uint64
+	membershipChanges []*raftpb.Entry
+}
+
+// readWAL reads the WAL of a database that has applied all entries up to the index applied.
+func readWAL(segments []string, applied uint64) (*walSummary, error) {
 	var files []fileutil.FileReader
 	for _, name := range segments {
 		f, err := os.Open(name)
 		if err != nil {
-			return fmt.Errorf("read etcd's WAL: %w", err)
+			return nil, fmt.Errorf("read etcd's WAL: %w", err)
 		}
 		defer func() { _ = f.Close() }() // a read-only file loses no data on close
 		files = append(files, fileutil.NewFileReader(f))
 	}
-	writes, snapshotIndex, err := scanWAL(wal.NewDecoder(files...), index)
-	switch {
-	case err != nil:
-		return fmt.Errorf("read etcd's WAL: %w", err)
-	case snapshotIndex > index:
-		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, but the database has applied entries only up to index %d",
-			snapshotIndex, index)
-	case len(writes) > 0:
-		return fmt.Errorf("etcd's WAL has %d writes after index %d, the last index applied to the database", len(writes), index)
+	w := &walSummary{}
+	if err := w.scan(wal.NewDecoder(files...), applied); err != nil {
+		return nil, fmt.Errorf("read etcd's WAL: %w", err)
 	}
-	return nil
+	return w, nil
 }
 
-// scanWAL reads etcd's WAL. It returns the Raft indexes of the entries after index that change data, and the
-// index of the last Raft snapshot.
-func scanWAL(d wal.Decoder, index uint64) (writes []uint64, snapshotIndex uint64, err error) {
+func (w *walSummary) scan(d wal.Decoder, applied uint64) error {
 	for {
 		var r walpb.Record
 		if err := d.Decode(&r); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return writes, snapshotIndex, nil // ignore a torn last record, which etcd cannot have acknowledged
+			return nil // ignore a torn last record, which etcd cannot have acknowledged
 		} else if err != nil {
-			return nil, 0, err
+			return err
 		}
 		switch r.GetType() {
 		case wal.CrcType:
 			d.UpdateCRC(r.GetCrc())
+		case wal.MetadataType:
+			if err := proto.Unmarshal(r.Data, &w.metadata); err != nil {
+				return err
+			}
 		case wal.SnapshotType:
 			var s walpb.Snapshot
 			if err := proto.Unmarshal(r.Data, &s); err != nil {
-				return nil, 0, err
+				return err
 			}
-			snapshotIndex = s.GetIndex()
+			w.snapshotIndex = s.GetIndex()
+			w.lastIndex = max(w.lastIndex, w.snapshotIndex)
 		case wal.EntryType:
 			var e raftpb.Entry
 			if err := proto.Unmarshal(r.Data, &e); err != nil {
-				return nil, 0, err
+				return err
 			}
-			// An entry replaces all earlier entries at the same or a higher index, as happens after a leader
-			// change.
-			kept, _ := slices.BinarySearch(writes, e.GetIndex())
-			if writes = writes[:kept]; e.GetIndex() > index && entryChangesData(&e) {
-				writes = append(writes, e.GetIndex())
-			}
+			w.addEntry(&e, applied)
 		}
 	}
+}
+
+// addEntry records an entry. It replaces all earlier entries at the same or a higher index, as happens after a
+// leader change.
+func (w *walSummary) addEntry(e *raftpb.Entry, applied uint64) {
+	w.lastIndex = e.GetIndex()
+	kept, _ := slices.BinarySearch(w.unappliedWrites, w.lastIndex)
+	w.unappliedWrites = w.unappliedWrites[:kept]
+	w.membershipChanges = slices.DeleteFunc(w.membershipChanges, func(old *raftpb.Entry) bool { return old.GetIndex() >= w.lastIndex })
+	if e.GetType() != raftpb.EntryNormal {
+		w.membershipChanges = append(w.membershipChanges, e)
+	} else if w.lastIndex > applied && entryChangesData(e) {
+		w.unappliedWrites = append(w.unappliedWrites, w.lastIndex)
+	}
+}
+
+// isRestored reports whether the WAL is as a restore wrote it: one entry that adds each member, and a Raft snapshot
+// at the last of them. The first leader appends an empty entry.
+func (w *walSummary) isRestored() bool {
+	return w.lastIndex > 0 && w.snapshotIndex == w.lastIndex && uint64(len(w.membershipChanges)) == w.lastIndex
+}
+
+// checkWritesApplied returns an error if the WAL has writes that the database lacks.
+func (w *walSummary) checkWritesApplied(applied uint64) error {
+	switch {
+	case w.snapshotIndex > applied:
+		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, but the database has applied entries only up to index %d",
+			w.snapshotIndex, applied)
+	case len(w.unappliedWrites) > 0:
+		return fmt.Errorf("etcd's WAL has %d writes after index %d, the last index applied to the database", len(w.unappliedWrites), applied)
+	}
+	return nil
+}
+
+// checkMembershipApplied returns an error if the WAL has a membership change that the database lacks.
+func (w *walSummary) checkMembershipApplied(applied uint64) error {
+	if slices.ContainsFunc(w.membershipChanges, func(e *raftpb.Entry) bool { return e.GetIndex() > applied }) {
+		return fmt.Errorf("etcd's WAL has a membership change after index %d, the last index applied to the database", applied)
+	}
+	return nil
 }
 
 // entryChangesData reports whether an entry can change keys, leases, users or roles.

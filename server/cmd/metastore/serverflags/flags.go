@@ -20,6 +20,9 @@ import (
 // Flags holds the values of a member's flags: etcd's flags, under the same names, and MetaStore's own. See
 // the package documentation for the precedence of flags, environment variables and the config file.
 type Flags struct {
+	// StandsInForEtcd is set by the caller if the binary was started under etcd's name, which changes some defaults.
+	StandsInForEtcd bool
+
 	configFile string
 	logOptions logging.Options
 	cfg        config.Config
@@ -88,7 +91,7 @@ func (f *Flags) mergeConfigSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, e
 		}
 		return f, fs, nil
 	}
-	fromFile := &Flags{}
+	fromFile := &Flags{StandsInForEtcd: f.StandsInForEtcd}
 	all := pflag.NewFlagSet("file", pflag.ContinueOnError)
 	fromFile.Register(all)
 	if err := errors.Join(f.readEnvironmentForFlags(fs, isMetaStoreFlag), copyMetaStoreFlags(fs, all)); err != nil {
@@ -162,8 +165,10 @@ func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
 	for _, n := range f.deferredLogMessages {
 		c.Logger.Log(context.Background(), n.level, n.message, n.attrs...)
 	}
+	c.StandsInForEtcd = f.StandsInForEtcd
+	c.EtcdWALDir = fs.Lookup("wal-dir").Value.String()
 	if c.DataDir == "" {
-		if c.DataDir, err = datadir.DefaultPath(disk.OS(), c.Name); err != nil {
+		if c.DataDir, err = datadir.DefaultPath(disk.OS(), &c); err != nil {
 			return c, err
 		}
 		c.Logger.Warn("'data-dir' was empty; using default", "data-dir", c.DataDir)
@@ -172,10 +177,9 @@ func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
 		c.WatchProgressInterval = config.Default().WatchProgressInterval
 	}
 	c.IsClusterTokenExplicit = fs.Changed("initial-cluster-token")
-	c.WritesEtcdDBPlaceholder = true
-	fs.Visit(func(fl *pflag.Flag) {
-		c.WritesEtcdDBPlaceholder = c.WritesEtcdDBPlaceholder && !isMetaStoreFlag(fl)
-	})
+	hasMetaStoreFlag := false
+	fs.Visit(func(fl *pflag.Flag) { hasMetaStoreFlag = hasMetaStoreFlag || isMetaStoreFlag(fl) })
+	c.WritesEtcdDBPlaceholder = c.StandsInForEtcd || !hasMetaStoreFlag
 	if err := errors.Join(listErr, validateIgnoredFlags(fs)); err != nil {
 		return c, err
 	}

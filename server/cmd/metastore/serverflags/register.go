@@ -68,12 +68,14 @@ func (f *Flags) registerMetaStoreFlags(fs *pflag.FlagSet) {
 		"members run this version; after that, members cannot be downgraded.")
 	fs.StringVar(&c.ForceNewClusterToken, "force-new-cluster-once", "", "Like --force-new-cluster, but applied only once per "+
 		"token: later starts with the same token have no effect.")
+	fs.BoolVar(&c.ConvertEtcdData, "convert-etcd-data", f.StandsInForEtcd, "Convert an etcd data directory at startup, if it was "+
+		"just restored or is that of a stopped single-member cluster. On by default when started as etcd.")
 }
 
 func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
-	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default ${name}.metastore).")
+	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default ${name}.metastore, or ${name}.etcd when started as etcd).")
 	f.urlListVar(fs, &c.ListenClientURLs, "listen-client-urls", "http://localhost:2379", "List of URLs to listen on for client traffic.")
 	f.urlListVar(fs, &c.ListenClientHTTPURLs, "listen-client-http-urls", "", "List of URLs to listen on for HTTP client traffic. If set, "+
 		"--listen-client-urls serves only gRPC.")

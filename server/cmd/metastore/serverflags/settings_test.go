@@ -163,7 +163,7 @@ func TestDefaultDataDirOfEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := configure(); err == nil ||
-		!strings.Contains(err.Error(), "snapshot restore m.etcd/member/snap/db --skip-hash-check --data-dir=m.metastore") {
+		!strings.Contains(err.Error(), "--data-dir=m.etcd --convert-etcd-data") {
 		t.Errorf("next to etcd's data: %v", err)
 	}
 	if err := errors.Join(os.Mkdir("m.metastore", 0o700), os.WriteFile("m.metastore/MARKER", nil, 0o600), configure()); err != nil {

@@ -39,6 +39,10 @@ type Member struct {
 	Name, Dir string
 	// Binary overrides the package-level Binary for this member, unless it is empty.
 	Binary string
+	// Program is the name under which the binary is started. It defaults to metastore, even for a test binary.
+	Program string
+	// WorkDir is the working directory of the process. It defaults to that of the test.
+	WorkDir string
 	// Engine is empty for etcd.
 	Engine string
 	// ClientAddr and PeerAddr are listen addresses (host:port). ClientAddr may also be a Unix socket.
@@ -119,8 +123,9 @@ func (m *Member) StartWithArgs(args []string) {
 	}
 	m.cmd = newExecCommand(append(wrapper, append([]string{cmp.Or(m.Binary, Binary)}, args...)...))
 	if len(wrapper) == 0 {
-		m.cmd.Args[0] = "metastore" // Set the process name to "metastore", even if the server is run from a test binary.
+		m.cmd.Args[0] = cmp.Or(m.Program, "metastore")
 	}
+	m.cmd.Dir = m.WorkDir
 	m.cmd.Env = append(m.cmd.Env, m.Env...)
 	m.cmd.Stdout, m.cmd.Stderr = m.Output, m.Output
 	if err := m.cmd.Start(); err != nil {
