@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/node/discovery"
 	"metastore.io/metastore/server/node/exit"
@@ -25,21 +24,12 @@ import (
 // In the meantime it asks all other members what they know about it, and admission.Decider decides based on
 // their responses.
 //
-// A member that bootstrapped a single-member cluster has nobody to ask. However, members that joined it later
-// keep trying to contact it, so it briefly waits for their requests before it becomes the leader.
+// A member that bootstrapped a single-member cluster has nobody to ask. See second_cluster.go.
 
 const (
 	// admissionPollInterval is how long a new member waits before it asks a peer again whether it may join
 	// Raft.
 	admissionPollInterval = 50 * time.Millisecond
-	// A member that bootstraps a single-member cluster first waits briefly for requests from peers. Such a
-	// request shows that the cluster already exists and that this member has lost its data.
-	//
-	// peerConnectGracePeriod is the minimum wait after the listeners were opened; peers reconnect at least
-	// every 50 ms (see package peer). peerRequestGracePeriod is the minimum wait after the peer server has
-	// started, so that it can read the requests of peers that are already connected.
-	peerConnectGracePeriod = 150 * time.Millisecond
-	peerRequestGracePeriod = 50 * time.Millisecond
 	// admissionLogInterval is how often a new member that is waiting to join Raft logs which peers have not
 	// responded.
 	admissionLogInterval = 5 * time.Second
@@ -87,66 +77,13 @@ func (n *Node) recordPeerRequest(id uint64, urls []string) {
 	}
 }
 
-// checkForUnknownPeersAfterCatchUp waits until this member knows the current membership, and then calls
-// stopIfPeerUnknown for each peer that has sent a request in the meantime.
-func (n *Node) checkForUnknownPeersAfterCatchUp(ctx context.Context) {
-	select {
-	case <-n.firstGroupDriver.CaughtUp():
-	case <-ctx.Done():
-		return
-	}
-	for id := range n.seenPeers.copyPeerURLsByID() {
-		n.stopIfPeerUnknown(id)
-	}
-}
-
-// stopIfPeerUnknown stops this member if a request from an unknown peer shows that this member has lost its
-// data.
-//
-// The check applies only to a member that bootstrapped a single-member cluster and is still its only member.
-// No peer can have joined such a cluster without this member's knowledge. An unknown peer therefore joined
-// before this member lost its data and bootstrapped again.
-func (n *Node) stopIfPeerUnknown(id uint64) {
-	var dataLossErr error
-	err := n.dataDir.UpdateMetadata(func(marker *datadir.MemberMetadata) error {
-		m := n.firstGroupDriver.Machine()
-		if _, known := m.Member(id); !marker.BootstrappedAsSingleMember || known || m.IsMemberRemoved(id) || len(m.Members()) > 1 {
-			// Nothing indicates that this member has lost its data. In particular, a removed peer may have sent its
-			// request before its removal.
-			return nil
-		}
-		if !marker.IsInitialized {
-			// Stop the driver while holding the metadata lock, so that markDataDirInitialized sees the
-			// driver's error and does not mark the directory as initialized.
-			n.firstGroupDriver.Fail(discovery.DataLostError(n.cfg, marker.MemberID))
-			return nil
-		}
-		marker.UnknownPeerID = strconv.FormatUint(id, 16)
-		dataLossErr = bootstrappedTwiceError(n.cfg, *marker)
-		return nil
-	})
-	if err != nil {
-		n.cfg.Logger.Error("failed to record the data loss in the data directory's marker file", "error", err)
-	}
-	if dataLossErr != nil {
-		n.firstGroupDriver.Fail(dataLossErr)
-	}
-}
-
-func bootstrappedTwiceError(c *config.Config, m datadir.MemberMetadata) error {
-	return exit.Errorf(exit.DataLost, "the data directory %s was bootstrapped again, but member %s has started before and its data "+
-		"is gone: member %s belongs to the same cluster but is unknown in this data; remove this member from the cluster "+
-		"and add it again, or stop the other members and keep this data with --force-new-cluster",
-		c.DataDir, m.MemberID, m.UnknownPeerID)
-}
-
 // joinRaftAfterDataLossCheck runs on a member's first start in a new cluster. It lets the member participate in Raft
 // once it is clear that the member has not run before, and stops the member if it has run before and lost its
 // data.
 func (n *Node) joinRaftAfterDataLossCheck(ctx context.Context, dialer peer.Dialer) {
 	term, err := uint64(0), error(nil)
 	if len(n.bootstrapIdentity.InitialMembers) == 1 {
-		n.waitForPeerRequests(ctx)
+		n.waitForOldPeers(ctx, dialer)
 	} else {
 		term, err = n.waitUntilPeersConfirmFirstStart(ctx, dialer)
 	}
@@ -163,20 +100,14 @@ func (n *Node) joinRaftAfterDataLossCheck(ctx context.Context, dialer peer.Diale
 	n.firstGroupDriver.Admit(term)
 }
 
-func (n *Node) waitForPeerRequests(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-n.firstGroupDriver.Done():
-		// The Raft driver has stopped, because a peer's request revealed that this member has lost its data.
-	case <-time.After(max(peerRequestGracePeriod, peerConnectGracePeriod-time.Since(n.servers.OpenedAt()))):
-	}
-}
-
 // markDataDirInitialized records in the data directory's MARKER file that the first start has completed.
 func (n *Node) markDataDirInitialized(noVoteTerm uint64) error {
 	return n.dataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		if err := n.firstGroupDriver.Err(); err != nil {
 			return err
+		}
+		if m.UnknownPeerID != "" {
+			return bootstrappedTwiceError(n.cfg, *m)
 		}
 		m.LastNonVotingTerm = noVoteTerm
 		return n.storage.MarkInitialized(m)
@@ -344,7 +275,8 @@ func (q *priorStartChecker) logUnresponsivePeers() {
 	}
 	if len(missing) == 0 {
 		q.node.cfg.Logger.Warn("this member's data directory is empty, and the other members have data but no leader; waiting for them " +
-			"to elect one; if the missing members are permanently lost, recover the quorum with --force-new-cluster")
+			"to elect one; if the missing members are permanently lost, start exactly one member that has data with " +
+			"--force-new-cluster")
 		return
 	}
 	slices.Sort(missing)

@@ -25,9 +25,10 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 	}
 	m := n.dataDir.Metadata()
 	ready := m.IsInitialized
+	rejoins := !ready && n.cfg.InitialClusterState == "existing"
 	if m.RestoreInProgress {
 		return exit.Errorf(exit.DataCorrupt, "a restore into the data directory %s was interrupted; run the restore again", n.cfg.DataDir)
-	} else if m.UnknownPeerID != "" && !shouldForceNewCluster(n.cfg, m) {
+	} else if m.UnknownPeerID != "" && !rejoins && !shouldForceNewCluster(n.cfg, m) {
 		return bootstrappedTwiceError(n.cfg, m)
 	} else if !ready {
 		if err := n.initializeDataDir(ctx, dialer); err != nil {
@@ -59,7 +60,10 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 		if err := n.storage.ForceNewCluster(); err != nil {
 			return err
 		}
-		m.ForceNewClusterPending, m.BootstrappedAsSingleMember, m.UnknownPeerID = false, false, ""
+		m.ForceNewClusterPending = false
+		m.BootstrappedAsSingleMember = false
+		m.RestoredAsSingleMember = false
+		m.UnknownPeerID = ""
 	}
 	if token := n.cfg.ForceNewClusterToken; token != "" && ready && m.StartCount == 0 {
 		n.cfg.Logger.Warn("--force-new-cluster-once has no effect on the first start of a data directory; to force a new cluster from "+

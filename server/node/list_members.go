@@ -61,6 +61,7 @@ func (n *Node) serveClusterInfo(w http.ResponseWriter, r *http.Request) {
 	info := peer.ClusterInfo{
 		ClusterID: strconv.FormatUint(status.ClusterID, 16), FeatureLevel: n.firstGroupDriver.FeatureLevel(),
 		InitialFeatureLevel: marker.InitialFeatureLevel, ClusterStartUnixMillis: marker.ClusterStartUnixMillis,
+		InitialClusterToken: n.cfg.InitialClusterToken,
 		Responder: &peer.ResponderInfo{
 			MemberID: strconv.FormatUint(status.ID, 16), HasEmptyLog: a.HasEmptyLog, IsLeader: a.IsLeader, Term: a.Term,
 		},

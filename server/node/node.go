@@ -64,6 +64,8 @@ type Node struct {
 	// bootstrapIdentity is this member's identity in a newly bootstrapped cluster. It is set only on a first start.
 	bootstrapIdentity *discovery.MemberIdentity
 	seenPeers         seenPeers
+	// otherClusterCh queues rejected requests for stopIfOldCluster.
+	otherClusterCh chan peer.OtherClusterRequest
 
 	// backgroundWG tracks the goroutines that run until cancelBackground is called: publishMemberAttributes
 	// and the periodic tasks.
@@ -103,6 +105,7 @@ func Start(ctx context.Context, c config.Config) (*Node, error) {
 	t.PeerDialer.SourceIP = c.PeerSourceAddress()
 	n := newNode(&c)
 	n.removedCh, n.readyCh, n.groupsChangedCh = make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
+	n.otherClusterCh = make(chan peer.OtherClusterRequest, maxQueuedOtherClusterRequests)
 	if err := n.start(ctx, t); err != nil {
 		n.recordIfCorrupt(err)
 		return nil, errors.Join(exit.WithCode(err), n.Stop(ctx))
@@ -145,6 +148,10 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 			n.backgroundWG.Go(func() { n.joinRaftAfterDataLossCheck(background, t.PeerDialer) })
 		}
 		n.waitUntilReady(ctx)
+		if n.dataDir.Metadata().RestoredAsSingleMember && n.mayBeSecondCluster() {
+			n.warnIfRestoredAlone()
+			n.waitForOldPeers(ctx, t.PeerDialer)
+		}
 	})
 	if err != nil {
 		return err
@@ -153,10 +160,11 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	if errors.As(n.firstGroupDriver.Err(), &exitErr) {
 		return exitErr // Startup failed permanently, for example because this member has lost its data.
 	}
+	n.backgroundWG.Go(func() { n.watchForOldPeers(background, t.PeerDialer) })
 	for _, run := range []func(context.Context){
 		n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks,
 		n.runScrub, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount,
-		n.checkForUnknownPeersAfterCatchUp, n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics,
+		n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics,
 	} {
 		n.backgroundWG.Go(func() { run(background) })
 	}
@@ -200,9 +208,7 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 	n.peerTransport = peer.New(peer.Config{
 		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer,
 		Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
-		// A peer whose cluster was restored from a snapshot has a different cluster ID. Record its request
-		// anyway, because it may reveal that this member has lost its data.
-		OnRestoredDataMismatch: n.recordPeerRequest,
+		OnOtherCluster: n.handleOtherCluster,
 	})
 	unresponsive := corruption.UnresponsivePeers{}
 	if n.bootstrapIdentity == nil { // Skip the corruption check on the first start, when the member has no data yet.

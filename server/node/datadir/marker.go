@@ -63,6 +63,9 @@ type MemberMetadata struct {
 	ForceNewClusterPending bool `json:"forcing,omitempty"`
 	// BootstrappedAsSingleMember is true if this member bootstrapped a single-member cluster in this directory.
 	BootstrappedAsSingleMember bool `json:"alone,omitempty"`
+	// RestoredAsSingleMember is true if this directory was restored as a single-member cluster, and has not forced a new
+	// cluster since. Earlier releases neither write nor preserve this field.
+	RestoredAsSingleMember bool `json:"restored_alone,omitempty"`
 	// UnknownPeerID records that this member has lost its data and bootstrapped a single-member cluster a
 	// second time. It is the hexadecimal ID of the peer that revealed this, by contacting the member without
 	// being in its member list. While it is set, the member starts only if a new cluster is forced.

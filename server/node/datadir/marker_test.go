@@ -120,3 +120,9 @@ func TestMarkerOfAConversion(t *testing.T) {
 		t.Error("a restore may overwrite the directory")
 	}
 }
+
+func TestMarkerOfAMemberRestoredAlone(t *testing.T) {
+	if m, err := ReadMetadata(disk.Overlay(), "testdata/restored-alone"); err != nil || !m.RestoredAsSingleMember {
+		t.Errorf("got %+v, %v", m, err)
+	}
+}

@@ -22,10 +22,14 @@ const (
 	joinRetryInterval = 300 * time.Millisecond
 )
 
+// RejoinAdvice says how a member without usable data returns to its cluster. With its old flags, it could found another.
+const RejoinAdvice = "stop this member, remove the member from the cluster and add it again, and start it on an empty data " +
+	"directory with the settings that member add prints"
+
 // DataLostError returns the error for a member that has started before but whose data is gone.
 func DataLostError(c *config.Config, member string) error {
-	return exit.Errorf(exit.DataLost, "the data directory %s is empty, but member %s has started before and its data is gone; "+
-		"remove the member from the cluster and add it again", c.DataDir, member)
+	return exit.Errorf(exit.DataLost, "the data directory %s is empty, but member %s has started before and its data is gone; %s",
+		c.DataDir, member, RejoinAdvice)
 }
 
 // joinExistingCluster asks the other members for this member's ID. The member must already have been added to

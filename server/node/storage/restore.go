@@ -104,7 +104,8 @@ func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, 
 		InitialClusterToken: s.opts.Config.ClusterToken(),
 		ClusterID:           strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
 		RestoreInProgress: true, InitialFeatureLevel: min(id.InitialFeatureLevel, cmp.Or(o.MaxFeatureLevel, id.InitialFeatureLevel)),
-		EtcdConversionID: s.DataDir.Metadata().EtcdConversionID,
+		EtcdConversionID:       s.DataDir.Metadata().EtcdConversionID,
+		RestoredAsSingleMember: len(id.InitialMembers) == 1 && !o.continuesCluster,
 	}
 	o.AdditionalKeyspaces = s.withSettingsUpTo(m.InitialFeatureLevel, o.AdditionalKeyspaces)
 	for _, k := range o.AdditionalKeyspaces {

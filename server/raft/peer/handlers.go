@@ -26,19 +26,18 @@ func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Requ
 		cluster, err1 := strconv.ParseUint(r.Header.Get(headerClusterID), 16, 64)
 		from, err2 := strconv.ParseUint(r.Header.Get(headerFromMemberID), 16, 64)
 		to, err3 := strconv.ParseUint(r.Header.Get(headerToMemberID), 16, 64)
+		urls := strings.FieldsFunc(r.Header.Get(headerPeerURLs), func(c rune) bool { return c == ',' })
 		switch {
 		case errors.Join(err1, err2, err3) != nil:
 			http.Error(w, "the X-Metastore-Cluster, X-Metastore-From and X-Metastore-To headers must be hexadecimal IDs",
 				http.StatusBadRequest)
-		case cluster != t.cfg.ClusterID && HaveSameBootstrapConfig(cluster, t.cfg.ClusterID):
-			if urls := r.Header.Get(headerPeerURLs); urls != "" && to == t.cfg.ID && t.cfg.OnRestoredDataMismatch != nil {
-				t.cfg.OnRestoredDataMismatch(from, strings.Split(urls, ","))
-			}
-			http.Error(w,
-				fmt.Sprintf("this is cluster %x, not %x: the members were restored from different data, or only one of them was restored",
-					t.cfg.ClusterID, cluster), http.StatusPreconditionFailed)
 		case cluster != t.cfg.ClusterID:
-			http.Error(w, fmt.Sprintf("this is cluster %x, not %x", t.cfg.ClusterID, cluster), http.StatusPreconditionFailed)
+			t.reportOtherCluster(OtherClusterRequest{ClusterID: cluster, From: from, To: to, PeerURLs: urls})
+			message := fmt.Sprintf("this is cluster %x, not %x", t.cfg.ClusterID, cluster)
+			if HaveSameBootstrapConfig(cluster, t.cfg.ClusterID) {
+				message += ": the members were restored from different data, or only one of them was restored"
+			}
+			http.Error(w, message, http.StatusPreconditionFailed)
 		case to != t.cfg.ID:
 			http.Error(w, fmt.Sprintf("this is member %x, not %x", t.cfg.ID, to), http.StatusPreconditionFailed)
 		case t.cfg.Handler.ShouldRejectRemovedMember(from):
@@ -47,10 +46,10 @@ func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Requ
 			// The sender was rejected as too old for the cluster's feature level. The real cause may be that
 			// this member lost its data and bootstrapped a new cluster at the latest level. Report the sender
 			// to the handler so that it can detect this, even if the sender's version sends no peer URLs.
-			t.cfg.Handler.RecordPeerURLs(from, strings.FieldsFunc(r.Header.Get(headerPeerURLs), func(c rune) bool { return c == ',' }))
+			t.cfg.Handler.RecordPeerURLs(from, urls)
 		default:
-			if urls := r.Header.Get(headerPeerURLs); urls != "" {
-				t.cfg.Handler.RecordPeerURLs(from, strings.Split(urls, ","))
+			if len(urls) > 0 {
+				t.cfg.Handler.RecordPeerURLs(from, urls)
 			}
 			next(w, r, from)
 		}

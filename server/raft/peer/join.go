@@ -26,6 +26,8 @@ type ClusterInfo struct {
 	// ClusterStartUnixMillis is when the cluster first started after it was created, restored from a backup,
 	// or recovered by forcing a new cluster. A new member stores it in its data directory.
 	ClusterStartUnixMillis int64 `json:"sinceMillis,omitempty"`
+	// InitialClusterToken is the responder's --initial-cluster-token. Earlier releases do not report it.
+	InitialClusterToken string `json:"token,omitempty"`
 	// Responder describes the responding member. It is nil if that member's version does not report it.
 	Responder *ResponderInfo `json:"answerer,omitempty"`
 }

@@ -117,9 +117,9 @@ type Config struct {
 	Logger             *slog.Logger
 	// Observer is optional.
 	Observer Observer
-	// OnRestoredDataMismatch is called for each request that is addressed to this member and rejected only because
-	// its sender was restored from different data; see HaveSameBootstrapConfig. It may be nil.
-	OnRestoredDataMismatch func(from uint64, urls []string)
+	// OnOtherCluster is called about once per second for each member of another cluster that keeps sending requests.
+	// It may be nil, and must not block.
+	OnOtherCluster func(OtherClusterRequest)
 }
 
 // Transport manages a member's connections to its peers, which all Raft groups share. Its Send, SendSnapshot
@@ -132,6 +132,8 @@ type Transport struct {
 	// urlSwitchTimeout is initialized from the constant urlSwitchTimeout. It is a field so that tests can
 	// change it.
 	urlSwitchTimeout time.Duration
+
+	otherClusterLogs, otherClusterReports senderLimiter
 
 	mu              sync.Mutex
 	sendersByPeerID map[uint64]*streamSender
