@@ -47,6 +47,8 @@ func newEtcdutlCommand() *cobra.Command {
 				"and etcdctl defrag to defragment a running member", supported, args[0]))
 		},
 	}
+	root.PersistentFlags().Duration("timeout", 0, noEffectUsage+"a locked database is reported after one second.")
+	registerStatusFormatFlag(root)
 	root.SetFlagErrorFunc(explainFlagError)
 	root.AddCommand(newSnapshotCommand(), &cobra.Command{
 		Use: "version", Short: "Print version information", Args: cobra.NoArgs,

@@ -29,12 +29,15 @@ func TestBinaryActsAsEtcdsPrograms(t *testing.T) {
 		code       int
 	}{
 		{"etcd --version", "etcd Version: 3.7", 0},
+		{"etcd -version", "etcd Version: 3.7", 0},
+		{"etcd -help", "--initial-cluster-state", 0},
+		{"etcd -h", "--initial-cluster-state", 0},
 		{"etcdctl put --endpoints=" + m.ClientURL() + " greeting hello", "OK", 0},
 		{"etcdctl get greeting", "hello", 0},
 		{"etcdctl snapshot save " + snapshot, "Snapshot saved", 0},
 		{"etcdutl version", "API version: 3.7\n", 0},
 		{"etcdutl --write-out=json snapshot status " + snapshot, `"revision":2`, 0},
-		{"etcdutl snapshot restore " + snapshot + " --storage-engine=memory", "", 0},
+		{"etcdutl snapshot restore " + snapshot + " --storage-engine=memory --wal-dir=wal", "--wal-dir has no effect", 0},
 		{"etcd check " + restored, "no corruption found", 0},
 		{"etcdutl defrag --data-dir " + restored, `has only snapshot restore, snapshot status and version, not "defrag"`, 2},
 	} {

@@ -84,8 +84,12 @@ func executeRootCommand(args []string) error {
 	case program == etcdctlProgram:
 		args = append([]string{"ctl"}, args...)
 	case program == etcdutlProgram:
+		cobra.EnablePrefixMatching = true // as in etcdutl
 		root = newEtcdutlCommand()
 	case len(args) > 0 && strings.HasPrefix(args[0], "-"):
+		// cobra would add these two flags too late for -help and -version.
+		root.InitDefaultHelpFlag()
+		root.InitDefaultVersionFlag()
 		args = serverflags.NormalizeDashes(root.Flags(), args)
 		if err := serverflags.CheckRemovedFlags(root.Flags(), args); err != nil {
 			return usageError(err)

@@ -25,11 +25,18 @@ func newSnapshotCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.PersistentFlags().StringP("write-out", "w", "simple",
-		"Output format of the status command: "+strings.Join(snapshotStatusFormats, ", ")+".")
+	registerStatusFormatFlag(c)
 	c.AddCommand(newSnapshotRestoreCommand(), newSnapshotStatusCommand())
 	return c
 }
+
+func registerStatusFormatFlag(c *cobra.Command) {
+	c.PersistentFlags().StringP("write-out", "w", "simple",
+		"Output format of the status command: "+strings.Join(snapshotStatusFormats, ", ")+".")
+}
+
+// noEffectUsage begins the help text of an etcdutl flag that MetaStore ignores.
+const noEffectUsage = "Accepted for etcdutl compatibility, but has no effect: "
 
 // requireOneFile is a cobra argument validator that requires exactly one snapshot file.
 func requireOneFile(_ *cobra.Command, args []string) error {
@@ -68,12 +75,17 @@ func newSnapshotRestoreCommand() *cobra.Command {
 	fs.Uint64Var(&o.RevisionBumpAmount, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
 	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the latest revision as compacted. Requires --bump-revision.")
 	fs.StringVar(&level, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")
+	walDir := fs.String("wal-dir", "", noEffectUsage+"the WAL is always in the data directory.")
+	fs.Uint64("initial-memory-map-size", 0, noEffectUsage+"the database is not memory-mapped.")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if markCompacted != (o.RevisionBumpAmount > 0) {
 			return usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
 		if c.Logger, err = logging.NewStderrLogger(level); err != nil {
 			return usageError(err)
+		}
+		if *walDir != "" {
+			c.Logger.Warn("--wal-dir has no effect: the WAL is always in the data directory")
 		}
 		serverflags.WarnIfFallingBackToMemoryEngine(c.Logger, fs)
 		if c.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
