@@ -17,7 +17,9 @@ COPY server server
 RUN make server-image-files
 # Put the binary on PATH, for `kubectl exec store-0 -- metastore ctl ...`.
 RUN mkdir -p path/usr/local/bin && ln -s /metastore path/usr/local/bin/metastore
-RUN cp -a path etcd-path && for name in etcd etcdctl etcdutl; do ln -s /metastore etcd-path/usr/local/bin/$name; done
+# These are hard links, because Kubespray copies the programs out of the image.
+RUN mkdir -p etcd-root/usr/local/bin && cp bin/metastore etcd-root && \
+    for name in etcd etcdctl etcdutl metastore; do ln etcd-root/metastore etcd-root/usr/local/bin/$name; done
 
 FROM source AS operator-build
 COPY api api
@@ -38,9 +40,9 @@ ENTRYPOINT ["/metastore"]
 FROM scratch AS etcd
 COPY hack/build/image /
 COPY --from=source --chmod=1777 /tmp /tmp
-COPY --from=server-build /src/bin/metastore /metastore
 COPY --from=server-build /src/dist/licenses/metastore /licenses
-COPY --from=server-build /src/etcd-path /
+COPY --from=server-build /src/etcd-root /
+WORKDIR /var/lib/etcd
 CMD ["/usr/local/bin/etcd"]
 
 FROM scratch AS operator

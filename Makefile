@@ -8,7 +8,7 @@ MAKEFLAGS += --no-print-directory
 # The only place to change the version. `make generate` copies it into the code, the charts and config.
 VERSION        ?= 0.4.0
 # The commits of the earlier releases, oldest first, and the one that an upgrade test starts from.
-RELEASES       := 46f06bc a506f17b 825b350b
+RELEASES       := 46f06bc a506f17b 825b350b 19eb3781
 RELEASED       ?= $(firstword $(RELEASES))
 SERVER_IMAGE   ?= metastore.io/metastore:$(VERSION)
 OPERATOR_IMAGE ?= metastore.io/metastore-operator:$(VERSION)
@@ -207,7 +207,7 @@ test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, 
 	@hack/test/all.sh $(foreach target,test-artifacts test-rocksdb-versions fuzz-short conformance demo-migration upgrade-test test-kubeadm,'make $(target)')
 
 .PHONY: test-kubeadm
-test-kubeadm: etcd-image ## create, migrate, upgrade and reset clusters with the real kubeadm; requires root, and micromamba or KUBEADM_BIN=; SCENARIO= is lifecycle or migration
+test-kubeadm: etcd-image ## create, migrate, upgrade and reset clusters with the real kubeadm; requires root, and micromamba or KUBEADM_BIN=; SCENARIO= is lifecycle, conversion or migration
 	@hack/cluster/kubeadm/test.sh $(SCENARIO)
 
 .PHONY: test-artifacts
@@ -492,7 +492,8 @@ plugin: require-go ## build the kubectl plugin, bin/kubectl-metastore
 etcd-image: server-image-files ## build the image that replaces etcd's under kubeadm, dist/metastore-etcd.tar; ARCH=arm64 or amd64
 	@go build -tags $(GO_TAGS) -o bin/mkimage ./hack/build/mkimage
 	@bin/mkimage -o dist/metastore-etcd$(ARCH_SUFFIX).tar -t $(ETCD_IMAGE) $(ETCD_IMAGE_FLAGS) bin/metastore$(ARCH_SUFFIX):/metastore hack/build/image:/ dist/licenses/metastore:/licenses
-export ETCD_IMAGE_FLAGS := -cmd /usr/local/bin/etcd $(foreach name,etcd etcdctl etcdutl metastore,-link /usr/local/bin/$(name)=/metastore)
+# The programs are hard links, because Kubespray copies them out of the image.
+export ETCD_IMAGE_FLAGS := -cmd /usr/local/bin/etcd -workdir /var/lib/etcd $(foreach name,etcd etcdctl etcdutl metastore,-hardlink /usr/local/bin/$(name)=/metastore)
 
 .PHONY: image
 image: etcd-image operator-image-files ## build the server, operator and etcd images as docker-archives in dist/, without Docker; ARCH=arm64 or amd64
@@ -559,7 +560,7 @@ CONFORMANCE_SERVER = $(if $(filter etcd,$(SERVER)),-server $(ETCD_BIN)/etcd,-ser
 
 .PHONY: kube-assets
 kube-assets: require-go
-	@hack/cluster/kubernetes/binaries.sh testkube testcontrollers etcd helm
+	@hack/cluster/kubernetes/binaries.sh testkube testcontrollers etcd etcdctl etcdutl helm
 
 $(CONTROLLER_GEN): hack/tools/go.mod hack/tools/go.sum | require-go
 	@$(STAGE) 'tools: controller-gen' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ sigs.k8s.io/controller-tools/cmd/controller-gen

@@ -7,6 +7,7 @@ import (
 	"debug/elf"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -20,9 +21,9 @@ import (
 
 // imageSpec describes an image's files and runtime configuration.
 type imageSpec struct {
-	Tag, User            string
+	Tag, User, WorkDir   string
 	Entrypoint, Cmd, Env []string
-	Links                []string // LINK=TARGET
+	Links, HardLinks     []string // LINK=TARGET
 	Files                []string // SOURCE:DESTINATION
 }
 
@@ -40,7 +41,7 @@ func writeArchive(w io.Writer, spec imageSpec) error {
 	config, err := json.Marshal(map[string]any{
 		"architecture": detectArchitecture(spec.Files), "os": "linux", "created": epoch,
 		"config": map[string]any{
-			"Entrypoint": spec.Entrypoint, "Cmd": spec.Cmd, "User": spec.User,
+			"Entrypoint": spec.Entrypoint, "Cmd": spec.Cmd, "User": spec.User, "WorkingDir": spec.WorkDir,
 			"Env": append([]string{"PATH=/usr/local/bin:/usr/bin:/bin:/"}, spec.Env...),
 		},
 		"rootfs":  map[string]any{"type": "layers", "diff_ids": []string{"sha256:" + layerID}},
@@ -72,7 +73,7 @@ func writeArchive(w io.Writer, spec imageSpec) error {
 func buildLayer(spec imageSpec) ([]byte, error) {
 	var buf bytes.Buffer
 	l := layerWriter{tar: tar.NewWriter(&buf), addedDirs: map[string]bool{}}
-	if err := l.addDir("tmp"); err != nil {
+	if err := errors.Join(l.addDir("tmp"), l.addDir(path.Join(".", spec.WorkDir))); err != nil {
 		return nil, err
 	}
 	for _, arg := range spec.Files {
@@ -84,14 +85,8 @@ func buildLayer(spec imageSpec) ([]byte, error) {
 			return nil, err
 		}
 	}
-	for _, arg := range spec.Links {
-		link, target, ok := strings.Cut(arg, "=")
-		if !ok || link == "" || target == "" {
-			return nil, fmt.Errorf("%q: want LINK=TARGET", arg)
-		}
-		if err := l.addLink(link, target); err != nil {
-			return nil, err
-		}
+	if err := errors.Join(l.addLinks(tar.TypeSymlink, spec.Links), l.addLinks(tar.TypeLink, spec.HardLinks)); err != nil {
+		return nil, err
 	}
 	if err := l.tar.Close(); err != nil {
 		return nil, err
@@ -131,12 +126,23 @@ func (l *layerWriter) addTree(source, target string) error {
 	})
 }
 
-func (l *layerWriter) addLink(name, target string) error {
-	name = strings.TrimPrefix(name, "/")
-	if err := l.addDir(path.Dir(name)); err != nil {
-		return err
+// addLinks adds symbolic links, or hard links to executables, each given as LINK=TARGET.
+func (l *layerWriter) addLinks(kind byte, links []string) error {
+	for _, arg := range links {
+		name, target, ok := strings.Cut(arg, "=")
+		if !ok || name == "" || target == "" {
+			return fmt.Errorf("%q: want LINK=TARGET", arg)
+		}
+		header := &tar.Header{Typeflag: kind, Name: strings.TrimPrefix(name, "/"), Linkname: target, Mode: 0o777, ModTime: epoch}
+		if kind == tar.TypeLink {
+			header.Linkname = strings.TrimPrefix(target, "/")
+			header.Mode = 0o755 // Runtimes apply this mode to the target.
+		}
+		if err := errors.Join(l.addDir(path.Dir(header.Name)), l.tar.WriteHeader(header)); err != nil {
+			return err
+		}
 	}
-	return l.tar.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target, Mode: 0o777, ModTime: epoch})
+	return nil
 }
 
 // addDir adds a directory and its parents, outermost first, skipping those already added.

@@ -28,6 +28,8 @@ func main() {
 	flag.Var((*stringsFlag)(&spec.Cmd), "cmd", "an element of the default command (repeatable)")
 	flag.Var((*stringsFlag)(&spec.Env), "env", "an environment variable, as NAME=VALUE (repeatable)")
 	flag.Var((*stringsFlag)(&spec.Links), "link", "a symbolic link, as LINK=TARGET (repeatable)")
+	flag.Var((*stringsFlag)(&spec.HardLinks), "hardlink", "a hard link, as LINK=TARGET (repeatable)")
+	flag.StringVar(&spec.WorkDir, "workdir", "", "the working directory, which is created")
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage); flag.PrintDefaults() }
 	flag.Parse()
 	spec.Files = flag.Args()

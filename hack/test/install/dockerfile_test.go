@@ -35,11 +35,14 @@ func TestReleaseDockerfileBuilds(t *testing.T) {
 		wantLicenses(t, filepath.Join(image.root, "licenses"), binary, want.license)
 	}
 	for _, name := range []string{"etcd", "etcdctl", "etcdutl"} {
-		target, err := os.Readlink(filepath.Join(stages["etcd"].root, "usr/local/bin", name))
-		if err != nil {
-			t.Fatal(err)
+		program := filepath.Join(stages["etcd"].root, "usr/local/bin", name)
+		if info, err := os.Lstat(program); err != nil || !info.Mode().IsRegular() {
+			t.Fatalf("%s cannot be copied out of the image: %v, %v", name, info, err)
 		}
-		wantStatic(t, filepath.Join(stages["etcd"].root, target))
+		wantStatic(t, program)
+	}
+	if dir := stages["etcd"].workdir; dir != "/var/lib/etcd" {
+		t.Errorf("the working directory is %s, not etcd's", dir)
 	}
 }
 
