@@ -2,7 +2,8 @@
 # test.sh [SCENARIO...] runs the commands of docs/install/kubeadm.md with the real kubeadm, on three
 # nodes of the local Kubernetes cluster. `make test-kubeadm` calls this script.
 #
-#   lifecycle   create a cluster on MetaStore, join, renew, upgrade, reset
+#   lifecycle   create a cluster on MetaStore, join, renew, restore, upgrade, reset
+#   conversion  create one node on etcd, change its image, join
 #   migration   create a cluster on etcd, migrate it while a client writes, upgrade, reset, join
 #
 # KUBEADM_BIN is a directory with kubeadm, kubelet, kubectl and the statically linked control plane
@@ -24,7 +25,7 @@ if [ -z "${KUBEADM_BIN:-}" ]; then
 fi
 KUBEADM_BIN=$(realpath "$KUBEADM_BIN")
 "$REPO_DIR/hack/build/apt.sh" curl procps
-"$KUBE_DIR/binaries.sh" etcd
+"$KUBE_DIR/binaries.sh" etcd etcdutl
 . "$here/lib.sh"
 . "$here/checks.sh"
 
@@ -56,6 +57,37 @@ renew() {
     same "the member's PID on node$n" "$(on $n pgrep -f '^etcd ')" "$pid"
   done
 }
+
+restore() {
+  say "restore with etcd's etcdutl"
+  local n
+  run_block 1 'Back up and restore' 1
+  logged ctl 1 put after-the-backup 1
+  for n in 2 3; do cp "$STATE/node1/backup.db" "$STATE/node$n"; done
+  for n in 1 2 3; do run_block $n 'Back up and restore' 2; done
+  for n in 1 2 3; do run_block $n 'Back up and restore' 3; done
+  verify "$ETCD_IMAGE" 1 2 3
+  for n in 1 2 3; do same "the write after the backup on node$n" "$(ctl $n get after-the-backup)" ''; done
+}
+
+# copy_programs copies the programs out of a running container without following links, as Kubespray does.
+copy_programs() {
+  run_script 1 'mkdir copied && cp -P /proc/$(pgrep -f "^etcd ")/root/usr/local/bin/etcd* copied
+    copied/etcd -version && copied/etcdctl version && copied/etcdutl version'
+}
+
+# lose_data MESSAGE starts the first node on an empty data directory, expects its member to exit with
+# the message, and then starts it on its data again.
+lose_data() {
+  say 'start node1 without its data'
+  local manifest=/etc/kubernetes/manifests/etcd.yaml
+  logged on 1 sed -i 's|path: /var/lib/etcd$|&-empty|' $manifest
+  wait_for 120 "node1's member to exit" on 1 grep -rq "metastore: .*$1" /var/log/pods
+  logged on 1 sed -i 's|/var/lib/etcd-empty|/var/lib/etcd|' $manifest
+  wait_for 120 "node1's member to return" ctl 1 endpoint health
+}
+
+runs_image() { [ "$(running_images "$1")" = "$2" ] && ctl "$1" endpoint health; }
 
 upgrade() {
   say 'kubeadm upgrade'
@@ -111,10 +143,26 @@ lifecycle() {
   verify "$ETCD_IMAGE" 1 2 3
   renew
   verify "$ETCD_IMAGE" 1 2 3
+  copy_programs
+  restore
+  lose_data 'was bootstrapped again'
+  verify "$ETCD_IMAGE" 1 2 3
   upgrade
   verify "$REGISTRY/etcd:$NEXT_TAG" 1 2 3
   reset 3
   verify "$REGISTRY/etcd:$NEXT_TAG" 1 2
+}
+
+conversion() {
+  create metastore.test "$UPSTREAM_TAG"
+  verify "metastore.test/etcd:$UPSTREAM_TAG" 1
+  say 'change the image'
+  run_block 1 'Migrate a single node' 1
+  wait_for 120 'the new image' runs_image 1 "$ETCD_IMAGE"
+  verify "$ETCD_IMAGE" 1
+  run_block 1 'Upgrade the image' 1
+  join 2
+  verify "$ETCD_IMAGE" 1 2
 }
 
 migration() {
@@ -127,6 +175,8 @@ migration() {
   verify "metastore.test/etcd:$UPSTREAM_TAG" 1 2 3
   migrate
   stop_writer
+  verify "$ETCD_IMAGE" 1 2 3
+  lose_data 'is empty, but member'
   verify "$ETCD_IMAGE" 1 2 3
   reset 3
   verify "$ETCD_IMAGE" 1 2
@@ -145,10 +195,10 @@ finish() {
   [ -n "${KEEP:-}" ] || "$KUBE_DIR/cluster.sh" down
 }
 
-[ $# -gt 0 ] || set -- lifecycle migration
+[ $# -gt 0 ] || set -- lifecycle conversion migration
 trap finish EXIT
 for scenario in "$@"; do
-  [[ $scenario =~ ^(lifecycle|migration)$ ]] || die "unknown scenario: $scenario"
+  [[ $scenario =~ ^(lifecycle|conversion|migration)$ ]] || die "unknown scenario: $scenario"
   say "scenario: $scenario"
   start_machines
   "$scenario"
