@@ -202,7 +202,7 @@ func (cat *Catalog) finishKeyspaceImport(ctx context.Context, caller auth.Identi
 	if d == nil {
 		return raftgroup.ErrNoLeader
 	}
-	if err := finishImportAndBumpRevision(ctx, d, caller, k.ID(), rev); err != nil || d.isFirstGroup() {
+	if err := finishImportAndBumpRevision(ctx, d, caller, k.ID(), rev, nil); err != nil || d.isFirstGroup() {
 		return err
 	}
 	c := state.NewFinishImportCommand(k.ID())

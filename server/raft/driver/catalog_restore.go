@@ -58,7 +58,7 @@ func (cat *Catalog) FinishRestore(ctx context.Context, caller auth.Identity, tar
 	if err := source.Replication().CheckWritable(); err != nil {
 		return err
 	}
-	if err := finishImportAndBumpRevision(ctx, m.targetDriver, caller, target.ID(), source.KV().Rev()); err != nil {
+	if err := finishImportAndBumpRevision(ctx, m.targetDriver, caller, target.ID(), source.KV().Rev(), source); err != nil {
 		return err
 	}
 	return cat.first().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(target.ID(), m.raftTermOffsetAfterMove()))
@@ -71,9 +71,9 @@ func (cat *Catalog) AbortRestore(ctx context.Context, target *state.Keyspace) er
 
 // finishImportAndBumpRevision finishes the import of a keyspace, so that it can serve clients. If rev is not 0, it
 // first bumps the keyspace's revision above rev, because clients may have seen revisions up to rev under the
-// same name.
+// same name. replaced is nil unless the import is an in-place restore.
 func finishImportAndBumpRevision(
-	ctx context.Context, d *Driver, caller auth.Identity, id state.KeyspaceID, rev int64,
+	ctx context.Context, d *Driver, caller auth.Identity, id state.KeyspaceID, rev int64, replaced *state.Keyspace,
 ) error {
 	c := state.NewFinishImportCommand(id)
 	c.Caller = caller
@@ -84,7 +84,7 @@ func finishImportAndBumpRevision(
 	if k == nil {
 		return state.ErrKeyspaceNotFound
 	}
-	after, err := k.RevisionBumpChunk(rev)
+	after, err := k.RevisionBumpChunk(rev, replaced)
 	if err != nil {
 		return err
 	}

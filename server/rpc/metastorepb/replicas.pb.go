@@ -799,7 +799,10 @@ type FenceUpdateResponse struct {
 	// ID. It is 0 if unknown.
 	Incarnation uint64 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The keyspace's current ID, which grows when it is moved or restored in place.
-	KeyspaceId    uint32 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
+	KeyspaceId uint32 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
+	// The keyspace's latest in-place restores and forced new clusters, oldest first. Those that a member of
+	// 0.4.0 or earlier carried out are missing.
+	Bumps         []*RevisionBump `protobuf:"bytes,8,rep,name=bumps,proto3" json:"bumps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -883,6 +886,75 @@ func (x *FenceUpdateResponse) GetKeyspaceId() uint32 {
 	return 0
 }
 
+func (x *FenceUpdateResponse) GetBumps() []*RevisionBump {
+	if x != nil {
+		return x.Bumps
+	}
+	return nil
+}
+
+// A keyspace skipped the revisions between from_revision and to_revision, both exclusive.
+type RevisionBump struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	FromRevision int64                  `protobuf:"varint,1,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`
+	ToRevision   int64                  `protobuf:"varint,2,opt,name=to_revision,json=toRevision,proto3" json:"to_revision,omitempty"`
+	// The compact revision before the bump.
+	CompactRevision int64 `protobuf:"varint,3,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RevisionBump) Reset() {
+	*x = RevisionBump{}
+	mi := &file_metastorepb_replicas_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevisionBump) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevisionBump) ProtoMessage() {}
+
+func (x *RevisionBump) ProtoReflect() protoreflect.Message {
+	mi := &file_metastorepb_replicas_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevisionBump.ProtoReflect.Descriptor instead.
+func (*RevisionBump) Descriptor() ([]byte, []int) {
+	return file_metastorepb_replicas_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RevisionBump) GetFromRevision() int64 {
+	if x != nil {
+		return x.FromRevision
+	}
+	return 0
+}
+
+func (x *RevisionBump) GetToRevision() int64 {
+	if x != nil {
+		return x.ToRevision
+	}
+	return 0
+}
+
+func (x *RevisionBump) GetCompactRevision() int64 {
+	if x != nil {
+		return x.CompactRevision
+	}
+	return 0
+}
+
 var File_metastorepb_replicas_proto protoreflect.FileDescriptor
 
 const file_metastorepb_replicas_proto_rawDesc = "" +
@@ -938,7 +1010,7 @@ const file_metastorepb_replicas_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\">\n" +
 	"\x12FenceUpdateRequest\x12\x10\n" +
 	"\x03add\x18\x01 \x01(\x04R\x03add\x12\x16\n" +
-	"\x06remove\x18\x02 \x01(\x04R\x06remove\"\xec\x01\n" +
+	"\x06remove\x18\x02 \x01(\x04R\x06remove\"\x9e\x02\n" +
 	"\x13FenceUpdateResponse\x12\x16\n" +
 	"\x06fences\x18\x01 \x03(\x04R\x06fences\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1a\n" +
@@ -948,7 +1020,13 @@ const file_metastorepb_replicas_proto_rawDesc = "" +
 	"\rpromoted_with\x18\x05 \x01(\x04R\fpromotedWith\x12 \n" +
 	"\vincarnation\x18\x06 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\vkeyspace_id\x18\a \x01(\rR\n" +
-	"keyspaceId*\x8f\x01\n" +
+	"keyspaceId\x120\n" +
+	"\x05bumps\x18\b \x03(\v2\x1a.metastore.v1.RevisionBumpR\x05bumps\"\x7f\n" +
+	"\fRevisionBump\x12#\n" +
+	"\rfrom_revision\x18\x01 \x01(\x03R\ffromRevision\x12\x1f\n" +
+	"\vto_revision\x18\x02 \x01(\x03R\n" +
+	"toRevision\x12)\n" +
+	"\x10compact_revision\x18\x03 \x01(\x03R\x0fcompactRevision*\x8f\x01\n" +
 	"\fReplicaPhase\x12\x10\n" +
 	"\fREPLICA_NONE\x10\x00\x12\x14\n" +
 	"\x10REPLICA_STARTING\x10\x01\x12\x13\n" +
@@ -979,7 +1057,7 @@ func file_metastorepb_replicas_proto_rawDescGZIP() []byte {
 }
 
 var file_metastorepb_replicas_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metastorepb_replicas_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_metastorepb_replicas_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_metastorepb_replicas_proto_goTypes = []any{
 	(ReplicaPhase)(0),             // 0: metastore.v1.ReplicaPhase
 	(*ReplicaSource)(nil),         // 1: metastore.v1.ReplicaSource
@@ -993,6 +1071,7 @@ var file_metastorepb_replicas_proto_goTypes = []any{
 	(*ReplicaUnfenceRequest)(nil), // 9: metastore.v1.ReplicaUnfenceRequest
 	(*FenceUpdateRequest)(nil),    // 10: metastore.v1.FenceUpdateRequest
 	(*FenceUpdateResponse)(nil),   // 11: metastore.v1.FenceUpdateResponse
+	(*RevisionBump)(nil),          // 12: metastore.v1.RevisionBump
 }
 var file_metastorepb_replicas_proto_depIdxs = []int32{
 	0,  // 0: metastore.v1.Replica.phase:type_name -> metastore.v1.ReplicaPhase
@@ -1000,25 +1079,26 @@ var file_metastorepb_replicas_proto_depIdxs = []int32{
 	1,  // 2: metastore.v1.ReplicaStartRequest.source:type_name -> metastore.v1.ReplicaSource
 	2,  // 3: metastore.v1.ReplicaStatusResponse.replica:type_name -> metastore.v1.Replica
 	2,  // 4: metastore.v1.ReplicaStatusResponse.keyspaces:type_name -> metastore.v1.Replica
-	3,  // 5: metastore.v1.Replicas.Start:input_type -> metastore.v1.ReplicaStartRequest
-	4,  // 6: metastore.v1.Replicas.Status:input_type -> metastore.v1.ReplicaStatusRequest
-	6,  // 7: metastore.v1.Replicas.Promote:input_type -> metastore.v1.ReplicaPromoteRequest
-	7,  // 8: metastore.v1.Replicas.Detach:input_type -> metastore.v1.ReplicaDetachRequest
-	8,  // 9: metastore.v1.Replicas.Abort:input_type -> metastore.v1.ReplicaAbortRequest
-	9,  // 10: metastore.v1.Replicas.Unfence:input_type -> metastore.v1.ReplicaUnfenceRequest
-	10, // 11: metastore.v1.Fences.Update:input_type -> metastore.v1.FenceUpdateRequest
-	5,  // 12: metastore.v1.Replicas.Start:output_type -> metastore.v1.ReplicaStatusResponse
-	5,  // 13: metastore.v1.Replicas.Status:output_type -> metastore.v1.ReplicaStatusResponse
-	5,  // 14: metastore.v1.Replicas.Promote:output_type -> metastore.v1.ReplicaStatusResponse
-	5,  // 15: metastore.v1.Replicas.Detach:output_type -> metastore.v1.ReplicaStatusResponse
-	5,  // 16: metastore.v1.Replicas.Abort:output_type -> metastore.v1.ReplicaStatusResponse
-	5,  // 17: metastore.v1.Replicas.Unfence:output_type -> metastore.v1.ReplicaStatusResponse
-	11, // 18: metastore.v1.Fences.Update:output_type -> metastore.v1.FenceUpdateResponse
-	12, // [12:19] is the sub-list for method output_type
-	5,  // [5:12] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	12, // 5: metastore.v1.FenceUpdateResponse.bumps:type_name -> metastore.v1.RevisionBump
+	3,  // 6: metastore.v1.Replicas.Start:input_type -> metastore.v1.ReplicaStartRequest
+	4,  // 7: metastore.v1.Replicas.Status:input_type -> metastore.v1.ReplicaStatusRequest
+	6,  // 8: metastore.v1.Replicas.Promote:input_type -> metastore.v1.ReplicaPromoteRequest
+	7,  // 9: metastore.v1.Replicas.Detach:input_type -> metastore.v1.ReplicaDetachRequest
+	8,  // 10: metastore.v1.Replicas.Abort:input_type -> metastore.v1.ReplicaAbortRequest
+	9,  // 11: metastore.v1.Replicas.Unfence:input_type -> metastore.v1.ReplicaUnfenceRequest
+	10, // 12: metastore.v1.Fences.Update:input_type -> metastore.v1.FenceUpdateRequest
+	5,  // 13: metastore.v1.Replicas.Start:output_type -> metastore.v1.ReplicaStatusResponse
+	5,  // 14: metastore.v1.Replicas.Status:output_type -> metastore.v1.ReplicaStatusResponse
+	5,  // 15: metastore.v1.Replicas.Promote:output_type -> metastore.v1.ReplicaStatusResponse
+	5,  // 16: metastore.v1.Replicas.Detach:output_type -> metastore.v1.ReplicaStatusResponse
+	5,  // 17: metastore.v1.Replicas.Abort:output_type -> metastore.v1.ReplicaStatusResponse
+	5,  // 18: metastore.v1.Replicas.Unfence:output_type -> metastore.v1.ReplicaStatusResponse
+	11, // 19: metastore.v1.Fences.Update:output_type -> metastore.v1.FenceUpdateResponse
+	13, // [13:20] is the sub-list for method output_type
+	6,  // [6:13] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_metastorepb_replicas_proto_init() }
@@ -1032,7 +1112,7 @@ func file_metastorepb_replicas_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metastorepb_replicas_proto_rawDesc), len(file_metastorepb_replicas_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -42,6 +42,17 @@ func (m *Manager) UpdateFences(
 	if r.Promotion != nil && !r.Promotion.Forced && r.Attempts > 0 {
 		resp.PromotedWith = r.ID + r.Attempts
 	}
+	bumps, err := k.Keyspace().KV().RevisionBumps()
+	if err != nil {
+		return nil, rpcerr.ToGRPC(err)
+	}
+	for _, b := range bumps {
+		resp.Bumps = append(resp.Bumps, &metastorepb.RevisionBump{
+			FromRevision:    b.FromRev,
+			ToRevision:      b.ToRev,
+			CompactRevision: b.CompactRev,
+		})
+	}
 	return resp, nil
 }
 

@@ -91,7 +91,7 @@ func (p positions) compare() (nextCheck, error) {
 	isSame := isKnown && r.SourceIncarnation == incarnation
 	isCompacted := p.sourceCompactedTo > p.rev
 	isBehind := p.source.Revision < p.rev
-	lost := state.RevisionsLostInBump(p.rev, p.sourceCompactedTo)
+	lost := p.lostRevisions()
 	// A move also changes the ID, but does not bump the revision.
 	wasRestoredInPlace := isSame && r.SourceKeyspaceID != 0 && p.source.KeyspaceId > r.SourceKeyspaceID &&
 		p.sourceCompactedTo-p.rev >= state.RevisionSafetyMargin && lost == 0
@@ -115,6 +115,24 @@ func (p positions) compare() (nextCheck, error) {
 		return 0, diverged("the source was restored or recreated since the replica's revision %d", p.rev)
 	}
 	return checkSnapshotStrictly, nil
+}
+
+// lostRevisions returns how many of the replica's revisions the source has skipped. The first bump past the replica's
+// revision decides that, whatever followed it.
+//
+// A member of 0.4.0 forces a new cluster without a record, so the revisions that no record explains are still
+// checked for the size of that bump.
+func (p positions) lostRevisions() int64 {
+	for _, b := range p.source.Bumps {
+		switch {
+		case b.ToRevision <= p.rev:
+		case b.FromRevision < p.rev:
+			return p.rev - b.FromRevision
+		default:
+			return state.RevisionsLostInBump(p.rev, b.CompactRevision)
+		}
+	}
+	return state.RevisionsLostInBump(p.rev, p.sourceCompactedTo)
 }
 
 // verifyHistory returns a divergence if the source lacks data of the replica. Unless the replica can continue with a

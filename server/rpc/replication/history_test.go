@@ -20,6 +20,13 @@ func TestPositionsSelectTheCheckOfTheHistory(t *testing.T) {
 	compacted := func(rev int64) change {
 		return func(p *positions) { p.source.Revision, p.sourceCompactedTo = rev, rev }
 	}
+	recorded := func(from, to int64) change {
+		return func(p *positions) {
+			b := &metastorepb.RevisionBump{FromRevision: from, ToRevision: to, CompactRevision: p.sourceCompactedTo}
+			p.source.Bumps = append(p.source.Bumps, b)
+			compacted(to)(p)
+		}
+	}
 	behind := func(p *positions) { p.source.Revision = 99 }
 	olderUsers := func(p *positions) { p.sourceAuthRev = 1 }
 	recreated := func(p *positions) { p.source.Incarnation++ }
@@ -46,6 +53,15 @@ func TestPositionsSelectTheCheckOfTheHistory(t *testing.T) {
 		"restored etcd":                {[]change{compacted(5*bump + 150), etcd}, 0, "restored"},
 		"restored in place":            {[]change{compacted(restoredRev), newID, olderUsers}, checkNothing, ""},
 		"recreated, restored in place": {[]change{compacted(restoredRev), newID, recreated}, 0, "recreated"},
+
+		"restored from a bumped snapshot":    {[]change{recorded(100, 5*bump+97), newID}, checkNothing, ""},
+		"restored, then forced":              {[]change{recorded(100, bump), recorded(bump, 2*bump), newID}, checkNothing, ""},
+		"recorded without a loss":            {[]change{recorded(100, bump+100)}, checkSnapshot, ""},
+		"recorded loss, then compacted":      {[]change{recorded(97, bump+97), compacted(bump + 150)}, 0, "last 3 revisions"},
+		"recorded loss, then restored":       {[]change{recorded(97, bump+97), recorded(bump+97, bump+restoredRev), newID}, 0, "last 3"},
+		"unrecorded loss, then restored":     {[]change{compacted(bump + 97), recorded(bump+150, bump+restoredRev), newID}, 0, "last 3"},
+		"unrecorded loss after an old bump":  {[]change{recorded(5, 50), compacted(bump + 97), newID}, 0, "last 3 revisions"},
+		"compacted after the replica's bump": {[]change{recorded(5, 100), compacted(150)}, checkSnapshot, ""},
 	} {
 		p := positions{
 			replica: &state.Replication{SourceIncarnation: 7, SourceKeyspaceID: 300}, rev: 100, authRev: 5, hasRows: true,

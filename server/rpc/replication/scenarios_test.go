@@ -40,3 +40,21 @@ func TestDiscardReplacesTenantThatMovedAway(t *testing.T) {
 	w.write(w.primary, tenant)
 	w.settle()
 }
+
+// The snapshot's revision is just short of a multiple of a forced new cluster's bump above the standby's.
+func TestStandbyFollowsRestoreOfBumpedSnapshot(t *testing.T) {
+	w, tenant := newScenario(t)
+	w.other.wipe()
+	w.other.restoreSnapshots(w.primary.backUp(), 950_000_000)
+	w.other.start()
+	bumped := w.other.backUp()
+	w.other.wipe()
+	w.other.start()
+	w.settle()
+	w.primary.relay.cut()
+	w.abandon(tenant)
+	w.primary.restoreTenant(bumped, tenant)
+	w.primary.restoreTenant(bumped, tenant) // the second restore must keep the record of the first
+	w.write(w.primary, tenant)
+	w.settle()
+}

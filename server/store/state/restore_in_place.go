@@ -48,8 +48,9 @@ const RevisionSafetyMargin = 1 << 20
 
 // RevisionBumpChunk returns an import chunk that raises the keyspace's revision above rev and marks all
 // earlier revisions as compacted. It is the last chunk of an import that replaces an earlier keyspace, and
-// forces that keyspace's clients to relist.
-func (k *Keyspace) RevisionBumpChunk(rev int64) (ImportChunk, error) {
+// forces that keyspace's clients to relist. In an in-place restore, replaced is that keyspace, which must be frozen,
+// and the chunk also records the bump for its replicas. Otherwise, replaced is nil.
+func (k *Keyspace) RevisionBumpChunk(rev int64, replaced *Keyspace) (ImportChunk, error) {
 	compacted, err := mvcc.ReadCompactionState(k.engine, k.keyPrefix)
 	if err != nil {
 		return ImportChunk{}, err
@@ -57,6 +58,11 @@ func (k *Keyspace) RevisionBumpChunk(rev int64) (ImportChunk, error) {
 	compacted.ScheduledRev = max(compacted.ScheduledRev, rev+RevisionSafetyMargin)
 	b := engine.NewBatch()
 	compacted.WriteToBatch(b, k.keyPrefix)
+	if replaced != nil {
+		if err := replaced.KV().RecordBump(b, k.keyPrefix, compacted.ScheduledRev); err != nil {
+			return ImportChunk{}, err
+		}
+	}
 	rows, err := MetadataRowsFromBatch(b)
 	return ImportChunk{MetadataRows: rows}, err
 }

@@ -37,7 +37,7 @@ func TestRestoreKeyspace(t *testing.T) {
 			}
 			m.must(NewImportRowsCommand(target.ID(), importChunk(t, target.ID(), 0, 3)))
 			m.must(NewFreezeKeyspaceCommand(source.ID(), target.ID(), true))
-			after, err := m.KeyspaceByID(target.ID()).RevisionBumpChunk(known)
+			after, err := m.KeyspaceByID(target.ID()).RevisionBumpChunk(known, source)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -53,6 +53,10 @@ func TestRestoreKeyspace(t *testing.T) {
 				}
 				if k.KV().Rev() <= known+1 || k.KV().CompactRev() <= known+1 {
 					t.Errorf("revision %d, compacted %d; clients know %d", k.KV().Rev(), k.KV().CompactRev(), known)
+				}
+				want := mvcc.RevisionBump{FromRev: known, ToRev: k.KV().Rev(), CompactRev: -1}
+				if bumps, err := k.KV().RevisionBumps(); len(bumps) != 1 || bumps[0] != want {
+					t.Errorf("the bumps are %v, %v, want %v", bumps, err, want)
 				}
 				if _, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{Rev: known}); !errors.Is(err, mvcc.ErrCompacted) {
 					t.Errorf("a read at a revision from before: %v", err)

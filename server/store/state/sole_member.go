@@ -10,8 +10,9 @@ import (
 // forced promotion, so that those still raise the revision after such a recovery.
 const ForcedClusterRevisionBump = 200_000_000
 
-// RevisionsLostInBump returns how many of the revisions up to rev a keyspace has lost, if it is now compacted to
-// compactRev: a distance just short of a multiple of the bump shows that it was bumped from below rev.
+// RevisionsLostInBump estimates how many of the revisions up to rev a keyspace has lost, if it is now compacted to
+// compactRev: a distance just short of a multiple of the bump suggests that it was bumped from below rev. It is only
+// for the bumps that have no mvcc.RevisionBump, such as those of 0.4.0.
 func RevisionsLostInBump(rev, compactRev int64) int64 {
 	if rest := (compactRev - rev) % ForcedClusterRevisionBump; rest > ForcedClusterRevisionBump/2 {
 		return ForcedClusterRevisionBump - rest
@@ -96,7 +97,11 @@ func (a *applier) bumpRevision(minRev int64) error {
 		return nil
 	}
 	times := 1 + max(minRev-a.currentRev-1, 0)/ForcedClusterRevisionBump
-	if err := a.kvWriter.BumpRevision(times * ForcedClusterRevisionBump); err != nil {
+	bump := times * ForcedClusterRevisionBump
+	if err := a.keyspace.KV().RecordBump(a.engineBatch, a.keyPrefix, a.currentRev+bump); err != nil {
+		return err
+	}
+	if err := a.kvWriter.BumpRevision(bump); err != nil {
 		return fmt.Errorf("bump revision %d: %w", a.currentRev, err)
 	}
 	a.announceNewHistory()

@@ -51,6 +51,10 @@ func TestRemovingVotersBumpsEveryKeyspaceOnceExceptReplicas(t *testing.T) {
 			if kv, want := c.k.KV(), c.rev+ForcedClusterRevisionBump; kv.Rev() != want || kv.CompactRev() != want {
 				t.Errorf("%s is at revision %d and compacted to %d, want %d", name, kv.Rev(), kv.CompactRev(), want)
 			}
+			bumps, err := c.k.KV().RevisionBumps()
+			if len(bumps) != 1 || bumps[0].FromRev != c.rev%ForcedClusterRevisionBump || bumps[0].ToRev != c.k.KV().Rev() {
+				t.Errorf("%s has recorded the bumps %v, %v", name, bumps, err)
+			}
 		}
 		if rev := in.KeyspaceByID(replica).KV().Rev(); rev != 2 {
 			t.Errorf("the replica is at revision %d, which its source does not have", rev)
