@@ -20,6 +20,8 @@ const prunesPerRetentionPeriod = 48
 func (a *Archiver) runPruning(ctx context.Context) {
 	interval := time.NewTicker(max(a.config.Retention/prunesPerRetentionPeriod, a.config.FlushInterval))
 	defer interval.Stop()
+	deletionCheck := time.NewTicker(a.config.FlushInterval)
+	defer deletionCheck.Stop()
 	for err := a.pruneExpiredGenerations(ctx); ctx.Err() == nil; {
 		if err != nil {
 			a.config.Logger.Warn("failed to prune the change archive; will retry", "error", err)
@@ -31,9 +33,21 @@ func (a *Archiver) runPruning(ctx context.Context) {
 			err = a.pruneExpiredGenerations(ctx)
 		case <-a.pruneRequestCh:
 			err = a.pruneExpiredGenerations(ctx)
+		case <-deletionCheck.C:
+			err = a.checkForDeletion(ctx)
 		case <-ctx.Done():
 		}
 	}
+}
+
+// checkForDeletion triggers a new base snapshot if the archive was deleted. It reads only the head file, because
+// listing the packs or opening one would cost too much for every upload. A missing head file proves nothing, so
+// pruning then checks the packs, and writes the file again.
+func (a *Archiver) checkForDeletion(ctx context.Context) error {
+	if head, err := a.archive.readHeadFile(ctx); err != nil || head != (archiveHeadFile{}) {
+		return err
+	}
+	return a.pruneExpiredGenerations(ctx)
 }
 
 // pruneExpiredGenerations deletes the generations (base snapshots and their changes) that contain only
@@ -48,11 +62,12 @@ func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 	if active.dir == "" {
 		return nil
 	}
-	if err := a.checkForMissingPacks(ctx, active); err != nil {
-		return err
-	}
 	dirs, head, err := a.archive.listGenerations(ctx, active.dir)
 	if err != nil {
+		return err
+	}
+	// Check the packs after reading the head file, or rewriting that file could hide a deletion in between.
+	if err := a.checkForMissingPacks(ctx, active); err != nil {
 		return err
 	}
 	base, err := a.oldestNeededGeneration(ctx, dirs, active.archivedDurationMillis)

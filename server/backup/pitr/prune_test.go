@@ -1,10 +1,12 @@
 package pitr
 
 import (
+	"context"
 	"path"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"metastore.io/metastore/server/backup/destination"
@@ -189,5 +191,36 @@ func TestFormat1GenerationsExpire(t *testing.T) {
 	must(t)(nil, m.pruneExpiredGenerations(t.Context()))
 	if left := m.store.objects("/changes/"); len(left) != 21 || !strings.Contains(left[0], "T134000") {
 		t.Errorf("want the last two rounds and the fence, have %v", left)
+	}
+}
+
+func TestArchiverNoticesDeletionWithinOneUpload(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		remove func(Archive, context.Context) error
+		gaps   int64
+	}{
+		"archive":   {Archive.Delete, 1},
+		"head file": {func(a Archive, ctx context.Context) error { return a.Store.Delete(ctx, a.headFilePath()) }, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newModel(t, 48*time.Hour, 24*time.Hour)
+			m.clock = time.Now().Add(-time.Hour)
+			m.run(time.Minute)
+			ctx, stopPruning := context.WithCancel(t.Context())
+			go m.runPruning(ctx)
+			synctest.Wait()
+			must(t)(nil, c.remove(m.archive, ctx))
+			m.run(m.interval)
+			time.Sleep(m.config.FlushInterval)
+			synctest.Wait()
+			stopPruning()
+			synctest.Wait()
+			m.want(RecoveryTarget{UseLatest: true}, "", m.run(m.interval))
+			must(t)(m.archive.VerifyAll(t.Context()))
+			if s := m.Status(); s.GapCount != c.gaps {
+				t.Errorf("without the %s, the status is %+v", name, s)
+			}
+		})
 	}
 }
