@@ -57,6 +57,9 @@ func (s *watchServer) Watch(stream watchStream) error {
 	if _, ok := status.FromError(err); ok {
 		return err // a gRPC status error, for example from a failed send, is returned unchanged
 	}
+	if retryable := rpcerr.ToGRPC(err); status.Code(retryable) == codes.Unavailable {
+		return retryable
+	}
 	s.opts.Logger.Error("watch stream failed", "error", err)
 	return status.Error(codes.Internal, err.Error())
 }

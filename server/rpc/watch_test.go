@@ -282,6 +282,29 @@ func TestWatchEndsWithTheServer(t *testing.T) {
 	}
 }
 
+// Installing a Raft snapshot closes the engine under the requests that still read from it.
+func TestReadsOfClosedEngineAreUnavailable(t *testing.T) {
+	s := serve(t, Options{}, watch.Options{})
+	kv := pb.NewKVClient(s.conn)
+	for range 2 {
+		must[*pb.PutResponse](t)(kv.Put(t.Context(), &pb.PutRequest{Key: []byte("a")}))
+	}
+	if err := s.m.Close(); err != nil {
+		t.Fatal(err)
+	}
+	w := openWatch(t, t.Context(), s)
+	w.send(create(&pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 2}))
+	w.want(0, &pb.WatchResponse{Header: at(3), Created: true})
+	_, watchErr := w.Recv()
+	_, rangeErr := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), Revision: 2})
+	_, hashErr := pb.NewMaintenanceClient(s.conn).HashKV(t.Context(), &pb.HashKVRequest{})
+	for name, err := range map[string]error{"Watch": watchErr, "Range": rangeErr, "HashKV": hashErr} {
+		if status.Code(err) != codes.Unavailable {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
 // A watcher is canceled before its next event once its user loses read permission. The stream stays open.
 func TestWatchCanceledOnPermissionLoss(t *testing.T) {
 	a := serveAuthed(t, auth.TokenScheme{})

@@ -10,6 +10,7 @@ import (
 
 	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
@@ -29,6 +30,7 @@ var grpcErrorTranslations = []struct{ internalErr, grpcErr error }{
 	{state.ErrReplica, status.Error(codes.FailedPrecondition, state.ErrReplica.Error())},
 	{state.ErrFirstLoad, status.Error(codes.Unavailable, state.ErrFirstLoad.Error())},
 	{mvcc.ErrRetired, status.Error(codes.Unavailable, mvcc.ErrRetired.Error())},
+	{engine.ErrClosed, status.Error(codes.Unavailable, "the member is stopping, or has replaced its data with a Raft snapshot; retry")},
 	{mvcc.ErrCompacted, rpctypes.ErrGRPCCompacted},
 	{mvcc.ErrFutureRev, rpctypes.ErrGRPCFutureRev},
 
