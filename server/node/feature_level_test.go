@@ -4,7 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/node/storage"
@@ -66,5 +68,47 @@ func TestQuotaProtectionSettingRequiresItsLevel(t *testing.T) {
 				t.Errorf("level %d: got %v", limit, err)
 			}
 		}
+	}
+}
+
+func TestReplicaStartAdvisesOnlyOldClustersToUpgrade(t *testing.T) {
+	t.Parallel()
+	startReplica := func(replica, source *Node) string {
+		conn, err := grpc.NewClient("passthrough:///"+replica.cfg.AdvertiseClientURLs[0].Host,
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_, err = metastorepb.NewReplicasClient(conn).Start(t.Context(), &metastorepb.ReplicaStartRequest{
+			Source: &metastorepb.ReplicaSource{Endpoints: []string{source.cfg.AdvertiseClientURLs[0].String()}},
+		})
+		return status.Convert(err).Message()
+	}
+	oldConfig := defaultConfig(t)
+	o := storage.RestoreOptions{SnapshotPath: emptySnapshot(t), MaxFeatureLevel: state.FeatureLevelKeyspaces}
+	if err := storage.Restore(t.Context(), oldConfig, o); err != nil {
+		t.Fatal(err)
+	}
+	old := startReady(t, oldConfig)[0]
+	current := startReady(t, defaultConfig(t))[0]
+	configs := founders(t)
+	forming := startReady(t, configs[:2]...)[0]
+	for _, c := range []struct {
+		replica, source *Node
+		want            string
+	}{
+		{old, current, "this cluster, then run: metastore upgrade finish"},
+		{current, old, "the source, then finish the upgrade there"},
+		{forming, current, "once all of its members are running"},
+		{current, forming, "once all of its members are running"},
+	} {
+		if got := startReplica(c.replica, c.source); !strings.Contains(got, c.want) {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+	startReady(t, configs[2])
+	if got := startReplica(forming, current); got != "" {
+		t.Errorf("with all members running: %s", got)
 	}
 }

@@ -71,7 +71,7 @@ func (s *KeyspacesServer) createKeyspace(
 			return nil, rpcerr.ToGRPC(wrapUpgradeError("creating the first keyspace", err))
 		}
 	}
-	if err := s.checkSettingsSupported(settings); err != nil {
+	if err := s.checkSettingsSupported(ctx, settings); err != nil {
 		return nil, err
 	}
 	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
@@ -127,15 +127,19 @@ func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.Keyspace
 
 // checkSettingsSupported rejects a change of a setting until the cluster's feature level guarantees that all members
 // support that setting.
-func (s *KeyspacesServer) checkSettingsSupported(c state.SettingsChange) error {
+func (s *KeyspacesServer) checkSettingsSupported(ctx context.Context, c state.SettingsChange) error {
 	var name string
-	switch level := s.opts.Backend.Keyspace().FeatureLevel(); {
-	case c.HistoryRetentionSeconds != nil && level < state.FeatureLevelHostedControlPlanes:
-		name = "history_seconds"
-	case c.QuotaProtection != nil && level < state.FeatureLevelExtendedSettings:
-		name = "quota_protection"
+	var level state.FeatureLevel
+	switch { // the highest level comes first
+	case c.QuotaProtection != nil:
+		name, level = "quota_protection", state.FeatureLevelExtendedSettings
+	case c.HistoryRetentionSeconds != nil:
+		name, level = "history_seconds", state.FeatureLevelHostedControlPlanes
 	default:
 		return nil
+	}
+	if needsUpgrade, err := NeedsUpgrade(ctx, s.opts.Backend, level); !needsUpgrade {
+		return err
 	}
 	return status.Errorf(codes.FailedPrecondition, "the %s setting requires all members to run this "+
 		"version; upgrade them, then run: metastore upgrade finish", name)
@@ -174,7 +178,7 @@ func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	}
 	change, err := parseSettingsChange(r.Settings, s.opts.Catalog.CatalogEntry(k).Settings)
 	if err == nil {
-		err = s.checkSettingsSupported(change)
+		err = s.checkSettingsSupported(ctx, change)
 	}
 	if err != nil {
 		return nil, err

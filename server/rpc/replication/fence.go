@@ -23,7 +23,8 @@ func (m *Manager) UpdateFences(
 	k := keyspace{Backend: b}
 	err := k.ReadBarrier(ctx)
 	if err == nil {
-		err = checkFeatureLevel(k, "the source")
+		// The advice has no command, because its reader is connected to the replica's cluster.
+		err = m.checkFeatureLevel(ctx, k, "upgrade all members of the source, then finish the upgrade there")
 	}
 	if err == nil && request.Add|request.Remove != 0 {
 		err = k.update(ctx, func(r *state.Replication) error { return changeFences(r, request) })

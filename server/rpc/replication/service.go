@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
@@ -62,7 +63,7 @@ func (s *Service) Start(ctx context.Context, r *metastorepb.ReplicaStartRequest)
 	}
 	var warnings []string
 	resp, err := s.serve(ctx, r.Keyspace, func(k keyspace) error {
-		if err := checkFeatureLevel(k, "this cluster"); err != nil {
+		if err := s.m.checkFeatureLevel(ctx, k, "upgrade all members of this cluster, then run: metastore upgrade finish"); err != nil {
 			return err
 		}
 		connectCtx, cancel := context.WithTimeout(ctx, startTimeout)
@@ -81,10 +82,16 @@ func (s *Service) Start(ctx context.Context, r *metastorepb.ReplicaStartRequest)
 	return resp, err
 }
 
-func checkFeatureLevel(k keyspace, cluster string) error {
-	if k.Keyspace().FeatureLevel() < state.FeatureLevelReplicas {
-		return fmt.Errorf("replicas require feature level %d; upgrade all members of %s, then run: metastore upgrade finish",
-			state.FeatureLevelReplicas, cluster)
+// checkFeatureLevel fails unless the cluster supports replicas. advice says how to finish its upgrade.
+func (m *Manager) checkFeatureLevel(ctx context.Context, k keyspace, advice string) error {
+	if k.Keyspace().FeatureLevel() >= state.FeatureLevelReplicas {
+		return nil
+	}
+	switch needsUpgrade, err := admin.NeedsUpgrade(ctx, m.opts.Backend, state.FeatureLevelReplicas); {
+	case err != nil:
+		return errors.New(status.Convert(err).Message())
+	case needsUpgrade:
+		return fmt.Errorf("replicas require feature level %d; %s", state.FeatureLevelReplicas, advice)
 	}
 	return nil
 }
