@@ -133,7 +133,7 @@ func (c *connectionFlags) newRPCCommand(
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-				return do(ctx, cmd, client.ActiveConnection(), args)
+				return completeAdvice(cmd, do(ctx, cmd, client.ActiveConnection(), args))
 			})
 		},
 	}

@@ -26,7 +26,8 @@ func (c *connectionFlags) newKeyspaceDeleteCommand() *cobra.Command {
 			text := fmt.Sprintf("Keyspace %s is deleted.\n", args[0])
 			switch {
 			case r.KeptUntil != 0:
-				text += fmt.Sprintf("To recover it before %s, run: metastore keyspace undelete %s\n", formatLocalTime(r.KeptUntil), args[0])
+				text += fmt.Sprintf("To recover it before %s, run: metastore keyspace undelete %s%s\n",
+					formatLocalTime(r.KeptUntil), args[0], connectionArgs(cmd))
 			case !now:
 				text += "It cannot be undeleted, " +
 					"because its import was incomplete or the cluster still needs \"metastore upgrade finish\".\n"

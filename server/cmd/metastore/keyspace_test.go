@@ -200,7 +200,10 @@ func TestUndeleteCommands(t *testing.T) {
 	if _, err := tenantClient(t, m, "a").Put(member.ContextWithTimeout(t, time.Minute), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	k.want("run: metastore keyspace undelete a\n", "delete", "a")
+	advice := "keyspace undelete a --endpoints=http://" + m.ClientAddr
+	k.want("run: metastore "+advice+"\n", "delete", "a")
+	subcommands{t, strings.Fields(advice)}.want("Keyspace a is undeleted.")
+	k.want("is deleted", "delete", "a")
 	k.want("a     65536", "list", "--deleted")
 	k.want(`"name":"a"`, "list", "--deleted", "--json")
 	if out, _, code := k.run("list"); code != 0 || strings.Count(out, "\n") != 1 {

@@ -60,6 +60,8 @@ type replicaClient struct {
 	metastorepb.ReplicasClient
 	keyspace    string
 	out, errOut io.Writer
+	// adviceArgs directs an advised replica command to the same keyspace and cluster.
+	adviceArgs string
 }
 
 func (c *connectionFlags) newReplicaRPCCommand(name, short string, do func(context.Context, replicaClient) error) *cobra.Command {
@@ -73,9 +75,14 @@ func (c *connectionFlags) newReplicaRPCCommand(name, short string, do func(conte
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-				return do(ctx, replicaClient{
-					metastorepb.NewReplicasClient(client.ActiveConnection()), strings.Join(args, ""), cmd.OutOrStdout(), cmd.ErrOrStderr(),
-				})
+				keyspace := strings.Join(args, "")
+				return completeAdvice(cmd, do(ctx, replicaClient{
+					ReplicasClient: metastorepb.NewReplicasClient(client.ActiveConnection()),
+					keyspace:       keyspace,
+					out:            cmd.OutOrStdout(),
+					errOut:         cmd.ErrOrStderr(),
+					adviceArgs:     cmp.Or(keyspace, "default") + connectionArgs(cmd),
+				}))
 			})
 		},
 	}
@@ -101,9 +108,8 @@ func (c *connectionFlags) newReplicaStartCommand() *cobra.Command {
 				return err
 			}
 			if source.Username == "" {
-				return errors.New(
-					"stopped waiting, because the replica now has the source's users; it continues, " +
-						"so run metastore replica status as one with the root role")
+				return fmt.Errorf("stopped waiting, because the replica now has the source's users; it continues, "+
+					"so add the --user of one with the root role to: metastore replica status %s", r.adviceArgs)
 			}
 			c.user, c.readPasswordFromStdin = source.Username+":"+source.Password, false
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
@@ -214,7 +220,9 @@ func (r replicaClient) await(
 		case err == nil && done(s):
 			return s, nil
 		case ctx.Err() != nil:
-			return nil, errors.New("stopped waiting, but the cluster continues; see metastore replica status, and metastore replica abort")
+			return nil, fmt.Errorf("stopped waiting, but the cluster continues\n"+
+				"to see its progress: metastore replica status %s\n"+
+				"to cancel it: metastore replica abort %[1]s", r.adviceArgs)
 		case err != nil && status.Code(err) != codes.Unavailable:
 			return nil, err
 		}
@@ -259,8 +267,8 @@ func (r replicaClient) printPromotion(s *metastorepb.ReplicaStatusResponse, err 
 	case k.Phase != metastorepb.ReplicaPhase_REPLICA_PROMOTED:
 		return fmt.Errorf("keyspace %s was not promoted: %s", k.Keyspace, cmp.Or(k.PromotionError, "the promotion was aborted"))
 	case k.Fenced:
-		return fmt.Errorf("keyspace %s is fenced, because another replica has taken over; if that is lost, run: "+
-			"metastore replica unfence %[1]s", k.Keyspace)
+		return fmt.Errorf("keyspace %s is fenced, because another replica has taken over; if that is lost: "+
+			"metastore replica unfence %s", k.Keyspace, r.adviceArgs)
 	}
 	var left []string
 	for _, k := range s.Keyspaces {

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/grpc/status"
+)
+
+// connectionArgs returns the connection flags that cmd was given, each after a space, for a command that a message
+// advises. Without them, that command would go to the local member, which may belong to another cluster. A password
+// is replaced with a prompt.
+func connectionArgs(cmd *cobra.Command) string {
+	var args strings.Builder
+	prompt := false
+	for _, name := range []string{"endpoints", "cacert", "cert", "key", "user"} {
+		f := cmd.Flag(name)
+		if f == nil || !f.Changed {
+			continue
+		}
+		value := f.Value.String()
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			value = strings.Join(list.GetSlice(), ",")
+		}
+		if name == "user" {
+			value, _, prompt = strings.Cut(value, ":")
+		}
+		args.WriteString(" --" + name + "=" + quoteArg(value))
+	}
+	if prompt || cmd.Flags().Changed(passwordStdinFlag) {
+		args.WriteString(" --" + passwordStdinFlag)
+	}
+	return args.String()
+}
+
+var (
+	plainArgPattern       = regexp.MustCompile(`^[\w./:,@-]+$`)
+	trailingAdvicePattern = regexp.MustCompile(`run: metastore [\w =.-]+$`)
+)
+
+func quoteArg(arg string) string {
+	if plainArgPattern.MatchString(arg) {
+		return arg
+	}
+	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+}
+
+// completeAdvice adds connectionArgs to an error that ends with "run: metastore ...". A member that advises a command
+// cannot know how its client has connected.
+func completeAdvice(cmd *cobra.Command, err error) error {
+	s := status.Convert(err)
+	// A replica passes on the advice of a source that runs 0.4.0, which is not meant for the replica's cluster.
+	isForSource := strings.Contains(s.Message(), "members of the source")
+	if trailingAdvicePattern.MatchString(s.Message()) && !isForSource {
+		return status.Error(s.Code(), s.Message()+connectionArgs(cmd))
+	}
+	return err
+}
