@@ -12,6 +12,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/sys/shell"
 )
 
 // dataDirSwap replaces a data directory with a restored one, and can undo the replacement. The new directory is
@@ -144,7 +145,7 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 	}
 	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
 		"%s --data-dir=%s --once=%s first, or use a different --once ID",
-		s.restoreID, s.retainedAfterUndoDir, next, s.dataDir, s.restoreID)
+		s.restoreID, s.retainedAfterUndoDir, next, shell.Quote(s.dataDir), s.restoreID)
 }
 
 // prepareWorkDir rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that

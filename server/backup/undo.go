@@ -12,6 +12,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/sys/shell"
 )
 
 // UndoRestore reverts the restore with the given ID. It moves the previous data directory back, if there was
@@ -131,7 +132,7 @@ func (s *dataDirSwap) describeRetainedRestoredDir() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	advice := "to delete it, run metastore backup finish --data-dir=" + s.dataDir + " --once=" + s.restoreID
+	advice := "to delete it, run metastore backup finish --data-dir=" + shell.Quote(s.dataDir) + " --once=" + s.restoreID
 	if !old { // without a previous data directory, "backup finish" refuses to delete this one, so do not suggest it
 		advice = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
@@ -231,5 +232,5 @@ func (s *dataDirSwap) describeKeptDirs() (string, error) {
 		return "", err
 	}
 	return fmt.Sprintf("earlier restores keep %s in %s; to delete one, run metastore backup finish --data-dir=%s "+
-		"--once=ID with the ID at the end of its name", strings.Join(names, ", "), s.parentDir(), s.dataDir), nil
+		"--once=ID with the ID at the end of its name", strings.Join(names, ", "), s.parentDir(), shell.Quote(s.dataDir)), nil
 }

@@ -7,6 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc/status"
+
+	"metastore.io/metastore/server/sys/shell"
 )
 
 // connectionArgs returns the connection flags that cmd was given, each after a space, for a command that a message
@@ -27,7 +29,7 @@ func connectionArgs(cmd *cobra.Command) string {
 		if name == "user" {
 			value, _, prompt = strings.Cut(value, ":")
 		}
-		args.WriteString(" --" + name + "=" + quoteArg(value))
+		args.WriteString(" --" + name + "=" + shell.Quote(value))
 	}
 	if prompt || cmd.Flags().Changed(passwordStdinFlag) {
 		args.WriteString(" --" + passwordStdinFlag)
@@ -35,17 +37,7 @@ func connectionArgs(cmd *cobra.Command) string {
 	return args.String()
 }
 
-var (
-	plainArgPattern       = regexp.MustCompile(`^[\w./:,@-]+$`)
-	trailingAdvicePattern = regexp.MustCompile(`run: metastore [\w =.-]+$`)
-)
-
-func quoteArg(arg string) string {
-	if plainArgPattern.MatchString(arg) {
-		return arg
-	}
-	return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-}
+var trailingAdvicePattern = regexp.MustCompile(`run: metastore [\w =.-]+$`)
 
 // completeAdvice adds connectionArgs to an error that ends with "run: metastore ...". A member that advises a command
 // cannot know how its client has connected.

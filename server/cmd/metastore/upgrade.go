@@ -30,21 +30,21 @@ func newUpgradeCommand() *cobra.Command {
 	c.registerFlags(cmd.PersistentFlags())
 	cmd.AddCommand(&cobra.Command{
 		Use: "status", Short: "Show the members' versions and the cluster's feature level", Args: cobra.NoArgs,
-		RunE: c.newUpgradeRunFunc(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
+		RunE: c.newUpgradeRunFunc(func(ctx context.Context, cmd *cobra.Command, u metastorepb.UpgradesClient) error {
 			s, err := u.Status(ctx, &metastorepb.UpgradeStatusRequest{})
 			if err != nil {
 				return err
 			}
-			return printUpgradeStatus(out, s)
+			return printUpgradeStatus(cmd.OutOrStdout(), s, connectionArgs(cmd))
 		}),
 	}, &cobra.Command{
 		Use: "finish", Short: "Enable all features of this version (members cannot be downgraded afterwards)", Args: cobra.NoArgs,
-		RunE: c.newUpgradeRunFunc(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
+		RunE: c.newUpgradeRunFunc(func(ctx context.Context, cmd *cobra.Command, u metastorepb.UpgradesClient) error {
 			r, err := u.Finish(ctx, &metastorepb.UpgradeFinishRequest{})
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(out, "All features that the members support are now enabled (feature level %d).\n", r.Level)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "All features that the members support are now enabled (feature level %d).\n", r.Level)
 			return err
 		}),
 	})
@@ -52,16 +52,16 @@ func newUpgradeCommand() *cobra.Command {
 }
 
 func (c *connectionFlags) newUpgradeRunFunc(
-	do func(context.Context, io.Writer, metastorepb.UpgradesClient) error,
+	do func(context.Context, *cobra.Command, metastorepb.UpgradesClient) error,
 ) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-			return do(ctx, cmd.OutOrStdout(), metastorepb.NewUpgradesClient(client.ActiveConnection()))
+			return do(ctx, cmd, metastorepb.NewUpgradesClient(client.ActiveConnection()))
 		})
 	}
 }
 
-func printUpgradeStatus(out io.Writer, s *metastorepb.UpgradeStatusResponse) error {
+func printUpgradeStatus(out io.Writer, s *metastorepb.UpgradeStatusResponse, connectionArgs string) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "MEMBER\tNAME\tVERSION\tFEATURES") // w.Flush below reports any write error
 	hasOldMember, hasUnreachableMember := false, false
@@ -86,8 +86,8 @@ func printUpgradeStatus(out io.Writer, s *metastorepb.UpgradeStatusResponse) err
 		text = fmt.Sprintf("The cluster is at feature level %d. It cannot move to level %d until all members respond.",
 			s.Level, s.NewestLevel)
 	case s.Level < s.NewestLevel:
-		text = fmt.Sprintf("The cluster is at feature level %d, and all members support level %d. Run \"metastore upgrade finish\" to "+
-			"enable it; after that, members cannot be downgraded.", s.Level, s.NewestLevel)
+		text = fmt.Sprintf("The cluster is at feature level %d, and all members support level %d. Run \"metastore upgrade finish%s\" to "+
+			"enable it; after that, members cannot be downgraded.", s.Level, s.NewestLevel, connectionArgs)
 	}
 	_, err := fmt.Fprintln(out, text)
 	return err

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/sys/shell"
 )
 
 // replacedDataDirName is the subdirectory for a member's old data. Error messages advise the user to move the
@@ -127,13 +127,5 @@ func (d *Dir) quotedDataPaths(extra ...string) string {
 	return strings.Join(paths, " ")
 }
 
-var shellSafePattern = regexp.MustCompile(`^[\w./-]+$`)
-
 // shellQuotePath joins a path and quotes it for a shell.
-func shellQuotePath(elements ...string) string {
-	p := path.Join(elements...)
-	if shellSafePattern.MatchString(p) {
-		return p
-	}
-	return "'" + strings.ReplaceAll(p, "'", `'\''`) + "'"
-}
+func shellQuotePath(elements ...string) string { return shell.Quote(path.Join(elements...)) }
