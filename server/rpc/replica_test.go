@@ -196,3 +196,14 @@ func TestReplicaWithOutdatedUsersForwardsOnlyRenewals(t *testing.T) {
 		t.Errorf("an anonymous put returned %v, and the source received %d", err, r.source.puts.Load())
 	}
 }
+
+// The handler of a request whose client has given up can outlive Close.
+func TestClosedReplicaDoesNotReconnectToItsSource(t *testing.T) {
+	r := serveForwardingReplica(t, 1)
+	r.s.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
+	if err := r.s.replicas.AwaitCurrentUsers(ctx, r.member); err == nil {
+		t.Error("the replica connected to its source after Close")
+	}
+}

@@ -42,7 +42,7 @@ func (m *Manager) forwarderFor(k keyspace) *forwarder {
 
 func (m *Manager) closeForwardersExcept(replicas map[state.KeyspaceID]bool) {
 	m.forwarders.Range(func(id, f any) bool {
-		if !replicas[id.(state.KeyspaceID)] && f.(*forwarder).close(requestTimeout) {
+		if !replicas[id.(state.KeyspaceID)] && f.(*forwarder).close() {
 			m.forwarders.Delete(id)
 		}
 		return true
@@ -51,16 +51,16 @@ func (m *Manager) closeForwardersExcept(replicas map[state.KeyspaceID]bool) {
 
 // close closes the current connection after a delay that lets its requests finish. It reports whether the
 // forwarder is idle.
-func (f *forwarder) close(delay time.Duration) (isIdle bool) {
+func (f *forwarder) close() (isIdle bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.closeLocked(delay)
+	f.closeLocked()
 	return f.connecting == nil
 }
 
-func (f *forwarder) closeLocked(delay time.Duration) {
+func (f *forwarder) closeLocked() {
 	if f.current != nil {
-		time.AfterFunc(delay, f.current.close)
+		time.AfterFunc(requestTimeout, f.current.close)
 		f.current = nil
 	}
 }
@@ -83,7 +83,7 @@ func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *s
 			return nil, err
 		}
 		if f.connecting == nil {
-			f.closeLocked(requestTimeout)
+			f.closeLocked()
 			f.connecting = make(chan struct{})
 			go f.connect(m, k, r)
 		}
@@ -99,10 +99,12 @@ func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *s
 
 // connect does not use the context of a request, because others wait for the result too.
 func (f *forwarder) connect(m *Manager, k keyspace, r *state.Replication) {
-	src, err := m.connect(context.Background(), k, r)
+	src, err := m.connect(m.lifetime, k, r)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil {
+		unregister := context.AfterFunc(m.lifetime, src.close)
+		context.AfterFunc(src.lifetime, func() { unregister() })
 		f.current = &connection{source: src}
 	}
 	close(f.connecting)

@@ -51,11 +51,16 @@ type Manager struct {
 	snapshotSemaphore chan struct{}
 	// forwarders maps the original ID of each replica that has forwarded a request to its *forwarder.
 	forwarders sync.Map
+	// lifetime is canceled by Close. No connection of a forwarder outlives it.
+	lifetime    context.Context
+	endLifetime context.CancelFunc
 }
 
 // New returns a Manager. Its replicas follow their sources only during Run.
 func New(o Options) *Manager {
-	return &Manager{opts: o, snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots)}
+	m := &Manager{opts: o, snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots)}
+	m.lifetime, m.endLifetime = context.WithCancel(context.Background())
+	return m
 }
 
 // Run runs a session for each replica whose Raft group this member leads, until ctx is canceled.
@@ -88,13 +93,8 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// Close closes the connections over which requests were forwarded.
-func (m *Manager) Close() {
-	m.forwarders.Range(func(_, f any) bool {
-		f.(*forwarder).close(0)
-		return true
-	})
-}
+// Close closes the connections over which requests were forwarded, and prevents new ones.
+func (m *Manager) Close() { m.endLifetime() }
 
 // keyspace is a handle of a keyspace that stays valid when the keyspace moves to another Raft group.
 type keyspace struct {
