@@ -131,7 +131,7 @@ func (e *rocksEngine) updateResourceLimits(o Options, p compactionLimits) error 
 	for name, value := range p.dynamicOptions(o) {
 		names, values = append(names, name), append(values, fmt.Sprint(value))
 	}
-	for _, cf := range e.columnFamilies[1:] { // the default column family has no rows
+	for _, cf := range e.columnFamilies { // corrupt_compaction.cc reads the options of the empty default column family
 		if err := e.db.SetOptionsCF(cf, names, values); err != nil {
 			return fmt.Errorf("set RocksDB options: %w", err)
 		}

@@ -79,6 +79,9 @@ func (o Opener) openWithSharedResources(dir string, autoCompact bool, parts int,
 	if err := keepUsableAfterDiskFull(s.dbOptions); err != nil {
 		return nil, err
 	}
+	if err := tolerateCorruptCompactions(s.dbOptions, o.OnLatentCorruption); err != nil {
+		return nil, err
+	}
 	barrier, err := newWriteBarrier(s.dbOptions)
 	if err != nil {
 		return nil, err

@@ -23,6 +23,9 @@ type Opener struct {
 	// Budget divides the block cache, memtable memory and compaction space among all engines that are opened
 	// with it. If it is nil, this engine does not share them.
 	Budget *SharedBudget
+	// OnLatentCorruption is called from RocksDB's threads whenever a compaction finds corruption. The engine then
+	// accepts writes for as long as it can without that compaction. If it is nil, all later writes fail.
+	OnLatentCorruption func(error)
 }
 
 // Name returns the engine's name, as used in flags and in the data directory's MARKER file.

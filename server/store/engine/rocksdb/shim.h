@@ -34,6 +34,10 @@ void ms_log_to(rocksdb_options_t* options, uintptr_t logger);
 // member.
 void ms_tolerate_full_volume(rocksdb_options_t* options);
 
+// ms_tolerate_corrupt_compactions keeps RocksDB writable after a compaction finds corruption. report is a
+// Go handle, which msCorruptCompactionsDone frees after the database is closed.
+void ms_tolerate_corrupt_compactions(rocksdb_options_t* options, uintptr_t report);
+
 // ms_separate_large_rows makes the options' block-based table factory put each large row into a separate
 // SST block.
 void ms_separate_large_rows(rocksdb_options_t* options);
