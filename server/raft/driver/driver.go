@@ -236,6 +236,8 @@ type Driver struct {
 	compactionScanPacer *pace.Pacer
 	// snapshotReceiveMu is held while a snapshot is being received, so that only one is received at a time.
 	snapshotReceiveMu sync.Mutex
+	// hasCorruptRows is set once sending a snapshot has found corruption in the engine.
+	hasCorruptRows atomic.Bool
 	// snapshotAwaitingRaftDecision is the received snapshot that Raft has yet to accept or ignore, or nil. It is owned by
 	// the raft goroutine.
 	snapshotAwaitingRaftDecision *receivedSnapshot

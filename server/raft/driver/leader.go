@@ -206,7 +206,8 @@ func (d *Driver) balanceLeaders() {
 	// check. This rules out a member that responds to heartbeats but has stopped writing or applying entries.
 	prevCommitted := d.commitIndexAtLastLeaderBalanceCheck
 	d.commitIndexAtLastLeaderBalanceCheck = s.CommitIndex
-	if !s.IsLeader() {
+	// A transfer would abort a snapshot, and might return the group to a member that was unable to send it.
+	if !s.IsLeader() || d.logRetention.IsSendingSnapshot() {
 		return
 	}
 	groupsLed := map[uint64]int{}

@@ -43,15 +43,17 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 	const hangs, unknown = 1, 0
 	const elected = 2 // the index of the new leader's first entry
 	for _, c := range []struct {
-		name    string
-		applied map[uint64]uint64
-		leaves  uint64 // a member ID, or 0 for none
-		want    uint64 // a member ID, or 0 for none
+		name       string
+		applied    map[uint64]uint64
+		leaves     uint64 // a member ID, or 0 for none
+		snapshotTo uint64 // a member ID, or 0 for none
+		want       uint64 // a member ID, or 0 for none
 	}{
-		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 2},
-		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 3},
-		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0, 0},
-		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown, 5: unknown, 6: unknown}, 2, 3},
+		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 0, 2},
+		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 0, 3},
+		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0, 0, 0},
+		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown, 5: unknown, 6: unknown}, 2, 0, 3},
+		{"one receives a snapshot", map[uint64]uint64{2: unknown, 3: unknown}, 0, 3, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			members := append([]uint64{1}, slices.Sorted(maps.Keys(c.applied))...)
@@ -83,6 +85,9 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 			}
 			if c.leaves != 0 {
 				addLeavingLearner(t, first, c.leaves, func() { work(m1) })
+			}
+			if c.snapshotTo != 0 {
+				d.logRetention.BeginSnapshotTransfer(c.snapshotTo)
 			}
 			var next uint64
 			for range 5 * d.cfg.ElectionTicks {

@@ -12,6 +12,7 @@ import (
 
 	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -45,7 +46,21 @@ func (d *Driver) startSendingSnapshot(m *raftpb.Message) {
 			r.ReportSnapshot(to, err == nil)
 			return nil
 		})
+		if errors.Is(err, engine.ErrCorrupt) {
+			d.hasCorruptRows.Store(true)
+			d.yieldToOtherSnapshotSender()
+		}
 	})
+}
+
+// yieldToOtherSnapshotSender transfers leadership, if there is another voter, because only a leader sends snapshots.
+// The next failed snapshot retries the transfer.
+func (d *Driver) yieldToOtherSnapshotSender() {
+	ctx, cancel := context.WithTimeout(d.ctx, d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
+	defer cancel()
+	if err := d.TransferLeadership(ctx); err != nil {
+		d.cfg.Logger.Warn("failed to transfer leadership to a member that can send the snapshot", "error", err)
+	}
 }
 
 func (d *Driver) sendSnapshot(m *raftpb.Message) error {

@@ -19,8 +19,8 @@ const (
 	peerCallFileFormat = "file-format"
 	fileFormatTimeout  = 10 * time.Second
 	// Of consecutive attempts to send a snapshot, every rowAttemptInterval-th sends rows. Rows get past whatever
-	// blocks only files, such as deleted rows that do not fit on the receiver's volume. If live rows are
-	// damaged, the sender finds that out by reading them and stops, so that an intact member takes over.
+	// blocks only files, such as deleted rows that do not fit on the receiver's volume. If a block is
+	// corrupt, the sender finds that out by reading it, and transfers leadership.
 	rowAttemptInterval = 3
 )
 
@@ -30,6 +30,10 @@ type fileFormatResponse struct {
 
 // shouldSendFiles reports whether the next snapshot for a member should hold engine files instead of rows.
 func (d *Driver) shouldSendFiles(ctx context.Context, to uint64) (bool, error) {
+	if d.hasCorruptRows.Load() {
+		// Each attempt with files flushes the engine, and an engine that cannot compact survives few flushes.
+		return false, nil
+	}
 	format := d.cfg.Engines.FileFormat()
 	if failures, _ := d.logRetention.SnapshotTransferStatus(to); format == "" || (failures+1)%rowAttemptInterval == 0 {
 		return false, nil

@@ -91,6 +91,18 @@ func (tr *Tracker) BeginSnapshotTransfer(id uint64) {
 	}
 }
 
+// IsSendingSnapshot reports whether a snapshot transfer to any member is running.
+func (tr *Tracker) IsSendingSnapshot() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for _, t := range tr.transfersByMember {
+		if t.state == transferRunning {
+			return true
+		}
+	}
+	return false
+}
+
 // RetainEntriesAfter makes the log retain the entries after index for member id, which is being sent a
 // snapshot, even if the snapshot covers them.
 func (tr *Tracker) RetainEntriesAfter(id, index uint64) {
