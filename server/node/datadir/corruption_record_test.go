@@ -66,3 +66,25 @@ func TestCorruptionIsNotRecordedWithoutLock(t *testing.T) {
 func TestGoldenCorruptionRecord(t *testing.T) {
 	wantRecordedCorruption(t, &Dir{fs: disk.Overlay(), path: "testdata"}, "block checksum mismatch")
 }
+
+func TestGoldenLatentCorruptionRecord(t *testing.T) {
+	err := (&Dir{fs: disk.Overlay(), path: "testdata"}).RequireNoLatentCorruption()
+	if !exit.IsDataCorrupt(err) || !strings.Contains(err.Error(), "scrub data/engine/1/000012.sst") {
+		t.Errorf("got %v, want exit code %d and the finding", err, exit.DataCorrupt)
+	}
+}
+
+func TestLatentCorruptionIsRecordedSeparately(t *testing.T) {
+	f := memdisk.New(1)
+	d := openWithWALDir(t, f)
+	err := errors.Join(d.RecordLatentCorruption(errors.New("cold block"), time.Now()),
+		d.RequireNoRecordedCorruption(), d.RecordCorruption(errors.New("hot block"), time.Now()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Crash()
+	wantRecordedCorruption(t, d, "hot block")
+	if err := d.RequireNoLatentCorruption(); !exit.IsDataCorrupt(err) {
+		t.Errorf("after a power failure, got %v", err)
+	}
+}

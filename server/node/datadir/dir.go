@@ -56,9 +56,10 @@ type Dir struct {
 	metadata *MemberMetadata
 
 	// corruptionMu serializes RecordCorruption and Close, and guards the fields below.
-	corruptionMu         sync.Mutex
-	isCorruptionRecorded bool
-	isClosed             bool
+	corruptionMu               sync.Mutex
+	isCorruptionRecorded       bool
+	isLatentCorruptionRecorded bool
+	isClosed                   bool
 }
 
 // Open creates the data directory if necessary, locks it and reads its MARKER file. It writes nothing to an

@@ -137,7 +137,8 @@ func (k *dataDirChecker) runChecks(o Options) (err error) {
 		err = k.verifyData(o.HashRevision)
 	}
 	// Recorded corruption does not end the check early, so that a person learns whether the files confirm it.
-	if recorded := k.storage.DataDir.RequireNoRecordedCorruption(); recorded != nil {
+	dir := k.storage.DataDir
+	if recorded := errors.Join(dir.RequireNoRecordedCorruption(), dir.RequireNoLatentCorruption()); recorded != nil {
 		if err == nil {
 			return fmt.Errorf("this check found no corruption in the files, but %w", recorded)
 		}
