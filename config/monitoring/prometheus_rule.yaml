@@ -178,7 +178,7 @@ spec:
         severity: critical
       annotations:
         summary: "Member {{ $labels.namespace }}/{{ $labels.pod }} has a file that is corrupt or cannot be read."
-        description: "Replace the member. If it is the only one, export its data before you restart it."
+        description: "Bring the other members up, then replace this one. If it is the only one, export its data before you restart it."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorescrubfailed
     - alert: MetaStoreFilesNear
       expr: |-

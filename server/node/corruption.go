@@ -30,17 +30,22 @@ func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsivePeers cor
 	if !n.needsInitialCorruptCheck() {
 		return nil
 	}
-	urls := map[uint64][]string{}
-	for _, m := range n.initialStateMachine.Members() {
-		urls[m.ID] = m.PeerURLs
-	}
-	n.peerTransport.SetPeers(urls)
+	n.connectToStoredMembers()
 	for _, k := range n.readyKeyspaces() {
 		if err := n.newCorruptionCheck(k, unresponsivePeers).RunInitialCheck(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// connectToStoredMembers lets this member call its peers before the first group's driver has started.
+func (n *Node) connectToStoredMembers() {
+	urls := map[uint64][]string{}
+	for _, m := range n.initialStateMachine.Members() {
+		urls[m.ID] = m.PeerURLs
+	}
+	n.peerTransport.SetPeers(urls)
 }
 
 // runInitialCorruptCheckOnOtherGroups runs the initial corruption check on the keyspaces of all Raft groups

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"time"
 
 	"metastore.io/metastore/server/node/exit"
@@ -23,6 +24,9 @@ func (n *Node) onDataCorruption(err error) {
 func (n *Node) recordIfCorrupt(err error) {
 	if !exit.IsDataCorrupt(err) || n.initialStateMachine == nil || !n.dataDir.Metadata().IsInitialized {
 		return
+	}
+	if errors.Is(err, errNotNeededForQuorum) {
+		return // The member must be able to start if the others lose their quorum.
 	}
 	if err := n.dataDir.RecordCorruption(err, time.Now()); err != nil {
 		n.cfg.Logger.Error("this member may start again although its data is corrupt; replace it", "error", err)

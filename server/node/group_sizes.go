@@ -67,7 +67,7 @@ func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
 // wrapEngineOpener wraps the opener of a Raft group's storage engine, so that detected corruption stops the
 // member and the first group's engine reports the combined size of all groups.
 func (n *Node) wrapEngineOpener(id state.GroupID, base engine.Opener) engine.Opener {
-	o := sizeAggregatingEngineOpener{Opener: engine.WithCorruptionReporting(base, n.onDataCorruption)}
+	o := sizeAggregatingEngineOpener{Opener: engine.WithCorruptionReporting(base, n.onDataCorruption, n.onLatentCorruption)}
 	if id == state.FirstGroup {
 		o.listAdditionalGroups = n.additionalGroupDrivers
 	}

@@ -66,6 +66,8 @@ type Node struct {
 	seenPeers         seenPeers
 	// otherClusterCh queues rejected requests for stopIfOldCluster.
 	otherClusterCh chan peer.OtherClusterRequest
+	// latentCorruption is the first finding that this member keeps serving with, or nil. It is never cleared.
+	latentCorruption atomic.Pointer[error]
 
 	// backgroundWG tracks the goroutines that run until cancelBackground is called: publishMemberAttributes
 	// and the periodic tasks.
@@ -89,6 +91,7 @@ func (n *Node) attachDataDir(dir *datadir.Dir) {
 	n.storage = storage.New(dir, storage.Options{
 		Config: n.cfg, ResourceBudgets: n.resourceBudgets, Metrics: n.metrics,
 		RocksDBBudget: rocksdb.NewSharedBudget(), WrapEngineOpener: n.wrapEngineOpener,
+		OnLatentCorruption: n.onLatentCorruption,
 	})
 }
 
@@ -163,7 +166,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	n.backgroundWG.Go(func() { n.watchForOldPeers(background, t.PeerDialer) })
 	for _, run := range []func(context.Context){
 		n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks,
-		n.runScrub, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount,
+		n.runScrub, n.runLatentCorruptionExit, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount,
 		n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics,
 	} {
 		n.backgroundWG.Go(func() { run(background) })
@@ -210,6 +213,9 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 		Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
 		OnOtherCluster: n.handleOtherCluster,
 	})
+	if err := n.checkLatentCorruptionAtStartup(ctx); err != nil {
+		return err
+	}
 	unresponsive := corruption.UnresponsivePeers{}
 	if n.bootstrapIdentity == nil { // Skip the corruption check on the first start, when the member has no data yet.
 		if err := n.runInitialCorruptCheck(ctx, unresponsive); err != nil {

@@ -16,22 +16,10 @@ func (n *Node) runScrub(ctx context.Context) {
 		return
 	}
 	s := corruption.Scrubber{
-		DataDir: n.dataDir, Engines: n.enginesByGroup, OnCorruption: n.onScrubFoundCorruption,
+		DataDir: n.dataDir, Engines: n.enginesByGroup, OnCorruption: n.onLatentCorruption,
 		Observer: n.metrics.ScrubObserver, Logger: n.cfg.Logger,
 	}
 	s.Run(ctx)
-}
-
-// onScrubFoundCorruption stops the member so that it gets replaced, unless it is the only voter. That member has the
-// only copy of the intact data, and may be unable to start again, because a start can read the corrupt file.
-func (n *Node) onScrubFoundCorruption(err error) {
-	d := n.firstGroupDriver
-	if voters := d.Machine().ConfState().Voters; len(voters) == 1 && voters[0] == d.Status().ID {
-		n.cfg.Logger.Error("the only voter has a corrupt file, and exits when a request reads it; " +
-			"export the keyspaces that are still readable before you restart it, and restore the rest from a backup")
-		return
-	}
-	n.onDataCorruption(err)
 }
 
 func (n *Node) enginesByGroup() map[state.GroupID]corruption.ScrubbedEngine {

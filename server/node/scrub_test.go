@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"path/filepath"
 	"testing"
@@ -37,7 +36,8 @@ func TestScrubFindsCorruptionInAnyGroupAndSparesTheOnlyVoter(t *testing.T) {
 	if !errors.Is(corrupt, engine.ErrCorrupt) {
 		t.Fatalf("the scrub found %v", corrupt)
 	}
-	n.onScrubFoundCorruption(corrupt)
+	n.onLatentCorruption(corrupt)
+	wantNeeded(t, n)
 	if err := errors.Join(n.firstGroupDriver.Err(), n.dataDir.RequireNoRecordedCorruption()); err != nil {
 		t.Fatalf("the only voter was stopped: %v", err)
 	}
@@ -45,9 +45,9 @@ func TestScrubFindsCorruptionInAnyGroupAndSparesTheOnlyVoter(t *testing.T) {
 
 func TestScrubStopsCorruptMemberThatHasPeers(t *testing.T) {
 	t.Parallel()
-	configs := threeConfigs(t)
+	configs := threeFastConfigs(t)
 	n := startReady(t, configs...)[0]
-	n.onScrubFoundCorruption(fmt.Errorf("000012.sst: %w", engine.ErrCorrupt))
+	n.onLatentCorruption(errCorruptTable)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := errors.Join(n.Wait(ctx), n.Stop(t.Context())); !exit.IsDataCorrupt(err) {

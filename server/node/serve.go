@@ -27,6 +27,7 @@ func (n *Node) startServers(t listen.TLSConfigs, waitReady func()) error {
 	peers := http.NewServeMux()
 	n.peerTransport.RegisterRoutes(peers)
 	n.peerTransport.RegisterTopRoute(peers, api.ServePeerTop)
+	n.peerTransport.RegisterVoterHealthRoute(peers, n.serveVoterHealth)
 	peers.HandleFunc("GET "+peer.PathMembers, n.serveMemberList)
 	peers.Handle("/version", api.HTTPHandler())
 	peers.Handle(httpapi.DowngradeEnabledPath, api.DowngradeHandler())

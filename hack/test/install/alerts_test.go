@@ -138,7 +138,7 @@ tests:
     alertname: MetaStoreScrubFailed
     exp_alerts: [{exp_labels: {severity: critical, job: metastore, namespace: n, pod: c-0}, exp_annotations: {
       summary: Member n/c-0 has a file that is corrupt or cannot be read.,
-      description: 'Replace the member. If it is the only one, export its data before you restart it.',
+      description: 'Bring the other members up, then replace this one. If it is the only one, export its data before you restart it.',
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorescrubfailed'}}]
   - {eval_time: 20m, alertname: MetaStoreScrubFailed, exp_alerts: []}
 - name: a keyspace that two members refuse for half an hour, and one that is seldom refused

@@ -37,7 +37,7 @@ type ScrubbedEngine interface {
 type ScrubObserver interface {
 	// ScrubRead reports bytes that were read.
 	ScrubRead(sizeBytes int)
-	// ScrubFailed reports a file that is corrupt or cannot be read.
+	// ScrubFailed reports a file that cannot be read. A corrupt one is reported to Scrubber.OnCorruption.
 	ScrubFailed()
 	// ScrubCompleted reports when the last pass completed, which may have been before a restart.
 	ScrubCompleted(at time.Time)
@@ -52,8 +52,7 @@ type Scrubber struct {
 	DataDir *datadir.Dir
 	// Engines returns the current engine of each Raft group.
 	Engines func() map[state.GroupID]ScrubbedEngine
-	// OnCorruption is called for each corrupt file, after the position has moved past it. A person who starts the
-	// member anyway to rescue its data thus has until the next pass.
+	// OnCorruption is called for each corrupt file before the position moves past it, so a crash loses no finding.
 	OnCorruption func(error)
 	Observer     ScrubObserver
 	Logger       *slog.Logger
@@ -80,16 +79,17 @@ func (s *Scrubber) Run(ctx context.Context) {
 			s.Logger.Warn("scrub failed; will retry", "error", err)
 			continue
 		}
-		p, delay, attempts = next, 0, 0
-		if err := s.DataDir.WriteScrubProgress(p); err != nil {
-			s.Logger.Warn("failed to save the position of the scrub", "error", err)
-		}
 		if err != nil {
 			s.Logger.Error("scrub found a file that is corrupt or cannot be read", "error", err)
-			s.Observer.ScrubFailed()
 		}
 		if isCorrupt {
 			s.OnCorruption(err)
+		} else if err != nil {
+			s.Observer.ScrubFailed()
+		}
+		p, delay, attempts = next, 0, 0
+		if err := s.DataDir.WriteScrubProgress(p); err != nil {
+			s.Logger.Warn("failed to save the position of the scrub", "error", err)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func newScrubMetrics() ScrubMetrics {
 		readBytes: newCounter("metastore_scrub_read_bytes_total",
 			"Total number of bytes that the scrub has read to verify the checksums of RocksDB's table files."),
 		failures: newCounter("metastore_scrub_failures_total",
-			"Total number of times that the scrub found a table file to be corrupt or unreadable."),
+			"Total number of times that a table file was found corrupt or unreadable. A recorded finding counts at each start."),
 		completedAt: newGauge("metastore_scrub_last_completed_timestamp_seconds",
 			"Unix time at which the daily scrub last completed. 0 before the first one, and with the memory engine."),
 	}

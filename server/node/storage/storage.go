@@ -32,6 +32,8 @@ type Options struct {
 	// RocksDBBudget is the memory shared by the RocksDB engines of all groups. If it is nil, each engine has
 	// its own.
 	RocksDBBudget *rocksdb.SharedBudget
+	// OnLatentCorruption is passed to rocksdb.Opener, and may be nil.
+	OnLatentCorruption func(error)
 	// WrapEngineOpener, if not nil, wraps the default engine opener of a group.
 	WrapEngineOpener func(id state.GroupID, base engine.Opener) engine.Opener
 	// OpenStateMachine, if not nil, replaces the default function that opens each Raft group's state machine.
@@ -127,6 +129,7 @@ func (s *Storage) newEngineOpener(id state.GroupID) engine.Opener {
 		base = rocksdb.Opener{
 			Options: c.RocksDBOptions, VolumeBytes: s.opts.ResourceBudgets.VolumeBytes(),
 			Logger: slog.New(rocksDBLogFilter{c.Logger.Handler()}), Budget: s.opts.RocksDBBudget,
+			OnLatentCorruption: s.opts.OnLatentCorruption,
 		}
 	}
 	base = engine.WithObserver(base, s.opts.Metrics.EngineObserver)

@@ -5,8 +5,11 @@ import "errors"
 // WithCorruptionReporting wraps an opener so that its engines call report whenever an operation finds corrupt
 // data. This lets the caller stop the member, because failing only the one request is not enough. report may
 // be called repeatedly and concurrently.
-func WithCorruptionReporting(o Opener, report func(error)) Opener {
-	return corruptionReportingOpener{o, corruptionReporter{report}}
+//
+// Defragment and the reads of a Snapshot call reportLatent instead. They process whole keyspaces, and thereby touch
+// blocks that nothing else needs, even those of deleted rows.
+func WithCorruptionReporting(o Opener, report, reportLatent func(error)) Opener {
+	return corruptionReportingOpener{o, corruptionReporter{report}, corruptionReporter{reportLatent}}
 }
 
 type corruptionReporter struct{ onCorruption func(error) }
@@ -20,7 +23,7 @@ func (g corruptionReporter) reportIfCorrupt(err error) error {
 
 type corruptionReportingOpener struct {
 	Opener
-	reporter corruptionReporter
+	reporter, latentReporter corruptionReporter
 }
 
 func (o corruptionReportingOpener) Open(dir string) (Engine, error) {
@@ -28,7 +31,7 @@ func (o corruptionReportingOpener) Open(dir string) (Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &corruptionReportingEngine{e, corruptionReportingReader{e, o.reporter}}, nil
+	return &corruptionReportingEngine{e, corruptionReportingReader{e, o.reporter}, o.latentReporter}, nil
 }
 
 // corruptionReportingReader wraps an engine or a snapshot, and passes every read error that wraps ErrCorrupt
@@ -55,6 +58,7 @@ func (r corruptionReportingReader) Scan(s Space, from, to []byte, fn func(key, v
 type corruptionReportingEngine struct {
 	engine Engine
 	corruptionReportingReader
+	latentReporter corruptionReporter
 }
 
 func (e *corruptionReportingEngine) Apply(b *Batch) error {
@@ -67,7 +71,7 @@ func (e *corruptionReportingEngine) FlushOverheadBytes() int64      { return e.e
 func (e *corruptionReportingEngine) InMemory() bool                 { return e.engine.InMemory() }
 func (e *corruptionReportingEngine) Size(rowBytes int64) SpaceUsage { return e.engine.Size(rowBytes) }
 func (e *corruptionReportingEngine) Defragment(rowBytes int64) error {
-	return e.reporter.reportIfCorrupt(e.engine.Defragment(rowBytes))
+	return e.latentReporter.reportIfCorrupt(e.engine.Defragment(rowBytes))
 }
 func (e *corruptionReportingEngine) Close() error { return e.engine.Close() }
 
@@ -95,7 +99,7 @@ func (e *corruptionReportingEngine) Snapshot() (Snapshot, error) {
 	if err != nil {
 		return nil, e.reporter.reportIfCorrupt(err)
 	}
-	return corruptionReportingSnapshot{corruptionReportingReader{s, e.reporter}, s}, nil
+	return corruptionReportingSnapshot{corruptionReportingReader{s, e.latentReporter}, s}, nil
 }
 
 type corruptionReportingSnapshot struct {

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -45,13 +46,16 @@ func TestReportCorruption(t *testing.T) {
 		err  error
 		want int
 	}{{fmt.Errorf("block 7: %w", ErrCorrupt), 1}, {errors.New("no memory"), 0}, {nil, 0}} {
-		reported := 0
-		e, err := WithCorruptionReporting(failingEngine{c.err}, func(err error) {
-			if !errors.Is(err, c.err) {
-				t.Errorf("told of %v instead of %v", err, c.err)
+		var reported, latent int
+		countIn := func(count *int) func(error) {
+			return func(err error) {
+				if !errors.Is(err, c.err) {
+					t.Errorf("told of %v instead of %v", err, c.err)
+				}
+				*count++
 			}
-			reported++
-		}).Open("")
+		}
+		e, err := WithCorruptionReporting(failingEngine{c.err}, countIn(&reported), countIn(&latent)).Open("")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,9 +76,14 @@ func TestReportCorruption(t *testing.T) {
 			"frozen get":  func() error { _, _, err := snap.Get(MetaSpace, nil); return err },
 			"frozen scan": func() error { return snap.Scan(MetaSpace, nil, nil, nil) },
 		} {
-			reported = 0
-			if err := call(); !errors.Is(err, c.err) || reported != c.want {
-				t.Errorf("%s with %v: got %v, reported %d times, want %d", name, c.err, err, reported, c.want)
+			reported, latent = 0, 0
+			want, wantLatent := c.want, 0
+			if strings.HasPrefix(name, "frozen") || name == "defragment" {
+				want, wantLatent = 0, c.want
+			}
+			if err := call(); !errors.Is(err, c.err) || reported != want || latent != wantLatent {
+				t.Errorf("%s with %v: got %v, %d reports and %d latent ones, want %d and %d",
+					name, c.err, err, reported, latent, want, wantLatent)
 			}
 		}
 	}

@@ -94,7 +94,7 @@ func TestFaultsInterruptedFileSnapshot(t *testing.T) {
 	}
 }
 
-// A leader with a damaged table file does not pass it on. It stops, and an intact member sends the snapshot.
+// A leader with a damaged table file does not pass it on. It lets an intact member send the snapshot, and then stops.
 func TestFaultsFileSnapshotFromDamagedLeader(t *testing.T) {
 	t.Parallel()
 	_, leader, follower, lag := startWithLaggingMember(t, "rocksdb")
