@@ -2,7 +2,7 @@
 # test.sh [SCENARIO...] runs the commands of docs/install/kubeadm.md with the real kubeadm, on three
 # nodes of the local Kubernetes cluster. `make test-kubeadm` calls this script.
 #
-#   lifecycle   create a cluster on MetaStore, join, renew, restore, upgrade, reset
+#   lifecycle   create a cluster on MetaStore, join, restore, renew, upgrade, reset
 #   conversion  create one node on etcd, change its image, join
 #   migration   create a cluster on etcd, migrate it while a client writes, upgrade, reset, join
 #
@@ -141,11 +141,11 @@ lifecycle() {
   verify "$ETCD_IMAGE" 1 2
   join 3
   verify "$ETCD_IMAGE" 1 2 3
-  renew
-  verify "$ETCD_IMAGE" 1 2 3
   copy_programs
-  restore
+  restore # before renew, after which kube-apiserver drops its next connection to a kubelet
   lose_data 'was bootstrapped again'
+  verify "$ETCD_IMAGE" 1 2 3
+  renew
   verify "$ETCD_IMAGE" 1 2 3
   upgrade
   verify "$REGISTRY/etcd:$NEXT_TAG" 1 2 3
