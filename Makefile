@@ -103,7 +103,7 @@ build-for-run:
 	@$(STAGE) 'build: bin/metastore, with $(strip $(ENGINES))' $(WITH_ENGINES) go build -tags $(ENGINE_TAGS) -ldflags '-s -w' -o bin/metastore ./server/cmd/metastore
 
 .PHONY: demo
-demo: image ## run a three-member cluster on Kubernetes and delete a pod while a client writes; KEEP=1 leaves the cluster running
+demo: image ## run a three-member cluster on Kubernetes and delete a pod while a client writes; KEEP=1 leaves the cluster running; CLUSTER=kubeconfig uses your test cluster
 	@hack/cluster/with-cluster.sh hack/cluster/demo.sh
 
 # A test image with kube-apiserver and etcd, used to run control planes on keyspaces.
@@ -201,6 +201,7 @@ RELEASE_TESTS := ^TestRelease
 
 .PHONY: install-test-tools
 install-test-tools: packages kube-assets $(KUBECONFORM) $(PROMTOOL)
+	@hack/cluster/kubernetes/binaries.sh etcdctl
 
 .PHONY: test-release
 test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, fuzz-short, conformance, demo-migration, upgrade-test and test-kubeadm

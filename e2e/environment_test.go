@@ -24,10 +24,14 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
+// runLabel marks the objects that hack/cluster/objects.sh deletes after the run.
+const runLabel = "metastore.test/run"
+
 // environment is the Kubernetes cluster that the suite runs against. These environment variables configure
 // it:
 //
 //   - KUBECONFIG, KUBECTL, SERVER_IMAGE and OPERATOR_IMAGE.
+//   - RUN_ID: the value of runLabel.
 //   - REACH: "direct" if pod and Service addresses can be dialed, or "forward" if they are reachable only
 //     through the API server.
 //   - NODE_SH: a script that accepts "start|stop NODE" and "exec NODE COMMAND". It is empty if the suite does
@@ -47,7 +51,6 @@ type environment struct {
 	logDir                     string
 	direct                     bool
 
-	manifest string // what installOperator applied
 	operator client.ObjectKey
 	// operatorReplicas is the replica count in config/default.
 	operatorReplicas int32
@@ -97,9 +100,7 @@ func (e *environment) installOperator(ctx context.Context) {
 	GinkgoHelper()
 	manifest, err := os.ReadFile(releaseFile("metastore-*.yaml"))
 	Expect(err).NotTo(HaveOccurred())
-	e.manifest = string(manifest)
-	_, err = e.runKubectl(ctx, e.manifest, "apply", "--server-side", "--force-conflicts", "-f", "-")
-	Expect(err).NotTo(HaveOccurred())
+	e.runObjectsScript(ctx, "create", string(manifest))
 	_, err = e.runKubectl(ctx, "", "wait", "--for=condition=Established", "crd/metastoreclusters.metastore.io", "--timeout=60s")
 	Expect(err).NotTo(HaveOccurred())
 	e.findOperator(ctx)
@@ -121,19 +122,19 @@ func (e *environment) findOperator(ctx context.Context) {
 	Expect(e.operator.Name).NotTo(BeEmpty(), "config/default has no Deployment with image %s", e.operatorImage)
 }
 
-func (e *environment) removeOperator(ctx context.Context) {
+// runObjectsScript creates the objects of a manifest, or deletes all objects of this run.
+func (e *environment) runObjectsScript(ctx context.Context, action, manifest string) {
 	GinkgoHelper()
-	if e.manifest == "" {
-		return
-	}
-	_, err := e.runKubectl(ctx, e.manifest, "delete", "--ignore-not-found", "--wait=false", "-f", "-")
-	Expect(err).NotTo(HaveOccurred())
+	cmd := exec.CommandContext(ctx, "../hack/cluster/objects.sh", action, mustGetenv("RUN_ID"))
+	cmd.Stdin = strings.NewReader(manifest)
+	out, err := cmd.CombinedOutput()
+	Expect(err).NotTo(HaveOccurred(), "objects.sh %s: %s", action, out)
 }
 
 // createNamespace creates a namespace that is deleted when the Ginkgo container ends, unless KEEP=1.
 func (e *environment) createNamespace(ctx context.Context) string {
 	GinkgoHelper()
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "e2e-"}}
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "e2e-", Labels: map[string]string{runLabel: mustGetenv("RUN_ID")}}}
 	Expect(e.client.Create(ctx, ns)).To(Succeed())
 	if os.Getenv("KEEP") != "1" {
 		DeferCleanup(func(ctx context.Context) {

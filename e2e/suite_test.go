@@ -40,7 +40,7 @@ func TestE2E(t *testing.T) {
 	RunSpecs(t, "MetaStore on Kubernetes")
 }
 
-// The operator is installed once for all Ginkgo processes.
+// The operator is installed once for all Ginkgo processes. hack/cluster/with-cluster.sh removes it.
 var _ = SynchronizedBeforeSuite(func(ctx context.Context) {
 	env = newEnvironment()
 	env.reserveOutageNode(ctx)
@@ -52,9 +52,3 @@ var _ = SynchronizedBeforeSuite(func(ctx context.Context) {
 	}
 	env.findOperator(ctx)
 }, NodeTimeout(5*time.Minute))
-
-var _ = SynchronizedAfterSuite(func() {}, func(ctx context.Context) {
-	if env != nil && os.Getenv("KEEP") != "1" {
-		env.removeOperator(ctx)
-	}
-}, NodeTimeout(3*time.Minute))

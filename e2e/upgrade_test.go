@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"os"
+	"strings"
 
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
@@ -26,15 +27,26 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 		if os.Getenv("RELEASED_CHART") == "" {
 			Skip("needs the released version, which make upgrade-test builds")
 		}
+		ownLabel := runLabel + "=" + mustGetenv("RUN_ID")
 		By("removing the operator of config/default and the CRDs")
-		_, err := env.runKubectl(ctx, env.manifest, "delete", "--ignore-not-found", "--wait", "-f", "-")
-		Expect(err).NotTo(HaveOccurred())
+		env.runObjectsScript(ctx, "delete", "")
+		Eventually(func(ctx context.Context) (string, error) {
+			return env.runKubectl(ctx, "", "get", "namespaces,crds", "--selector="+ownLabel, "--output=name")
+		}).WithContext(ctx).WithTimeout(readyTimeout).Should(BeEmpty())
 		namespace := env.createNamespace(ctx)
 		current = newHelmRelease(ctx, "store", namespace)
 		released = helmRelease{
 			name: current.name, namespace: namespace, chart: mustGetenv("RELEASED_CHART"), image: mustGetenv("RELEASED_OPERATOR_IMAGE"),
 		}
 		DeferCleanup(current.remove)
+		DeferCleanup(func(ctx context.Context) { // helm uninstall keeps the CRDs, so mark those of this release as the run's
+			crds, err := env.runKubectl(ctx, "", "get", "crds",
+				`--output=jsonpath={.items[?(@.metadata.annotations.meta\.helm\.sh/release-namespace=="`+namespace+`")].metadata.name}`)
+			Expect(err).NotTo(HaveOccurred())
+			for crd := range strings.FieldsSeq(crds) {
+				Expect(env.runKubectl(ctx, "", "label", "crd", crd, ownLabel)).Error().NotTo(HaveOccurred())
+			}
+		})
 		released.apply(ctx)
 		c = createCluster(ctx, namespace, "old", v1alpha1.EngineRocksDB, replicas, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Image = mustGetenv("RELEASED_SERVER_IMAGE")

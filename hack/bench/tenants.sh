@@ -26,7 +26,6 @@ finish() {
       kube get events --sort-by=.lastTimestamp | tail -n 15
     } >&2 2>&1 || true
   fi
-  remove_all
   rm -rf "$work"
   exit $status
 }

@@ -24,8 +24,7 @@ finish() {
       for i in $(seq 0 $((members - 1))); do kube logs "$name-$i" --tail=10; done
     } >&2 2>&1 || true
   fi
-  remove_all
-  jobs -p | xargs -r kill 2>/dev/null || true # port-forwards
+  [ ! -e "$work/forwards" ] || xargs kill <"$work/forwards" 2>/dev/null || true
   rm -rf "$work"
   exit $status
 }

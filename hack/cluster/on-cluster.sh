@@ -1,6 +1,7 @@
 # on-cluster.sh contains the helpers that the demos share. A demo sources it after setting
 # $namespace, $steps and $work (a temporary directory). with-cluster.sh provides the environment.
 # shellcheck shell=bash disable=SC2154
+: "${RUN_ID:?is not set; run this script through make}"
 begin=$SECONDS
 step=0
 headline() {
@@ -11,6 +12,7 @@ say() { printf '       %s\n' "$*"; }
 kube() { "$KUBECTL" -n "$namespace" "$@"; }
 
 # install_operator applies config/default with the locally built image, and creates the namespace.
+# with-cluster.sh removes both.
 install_operator() {
   mkdir "$work/kustomize"
   cat >"$work/kustomize/kustomization.yaml" <<EOF
@@ -20,16 +22,9 @@ resources: ["$(realpath --relative-to="$work/kustomize" config/default)"]
 images: [{name: metastore.io/metastore-operator, newName: "${OPERATOR_IMAGE%:*}", newTag: "${OPERATOR_IMAGE##*:}"}]
 EOF
   "$KUBECTL" kustomize "$work/kustomize" >"$work/operator.yaml"
-  "$KUBECTL" apply --server-side --force-conflicts -f "$work/operator.yaml" >/dev/null
+  printf -- '---\n{apiVersion: v1, kind: Namespace, metadata: {name: %s}}\n' "$namespace" >>"$work/operator.yaml"
+  hack/cluster/objects.sh create "$RUN_ID" <"$work/operator.yaml"
   "$KUBECTL" wait --for=condition=Established crd/metastoreclusters.metastore.io --timeout=60s >/dev/null
-  "$KUBECTL" create namespace "$namespace" --dry-run=client -o yaml | "$KUBECTL" apply -f - >/dev/null
-}
-
-# remove_all deletes the objects that install_operator created, unless KEEP=1.
-remove_all() {
-  [ "${KEEP:-}" != 1 ] || return 0
-  "$KUBECTL" delete namespace "$namespace" --ignore-not-found --wait=false >/dev/null || true
-  "$KUBECTL" delete --ignore-not-found --wait=false -f "$work/operator.yaml" >/dev/null 2>&1 || true
 }
 
 # address_of POD [PORT] prints an address at which the host can reach a pod's port (by default, the

@@ -1,13 +1,13 @@
 #!/bin/bash
 # with-cluster.sh COMMAND... runs COMMAND against a real Kubernetes cluster that has both images
-# from dist/ loaded, and tears the cluster down afterwards. It uses the first of these:
-#   1. the cluster in $KUBECONFIG, if set. It must be able to pull SERVER_IMAGE and OPERATOR_IMAGE,
-#      and is not torn down.
-#   2. a kind cluster, if Docker is running.
-#   3. the local cluster of hack/cluster/kubernetes.
+# from dist/ loaded, and tears the cluster down afterwards. It creates a kind cluster if Docker is
+# running, and otherwise the local cluster of hack/cluster/kubernetes.
 #
 # Options, set in the environment:
-#   CLUSTER      kubeconfig, kind or local; overrides the choice above
+#   CLUSTER      kind or local overrides that choice. kubeconfig uses the current context of
+#                $KUBECONFIG instead, and afterwards deletes only this run's objects. That cluster
+#                must not have MetaStore's CRDs, and must be able to pull SERVER_IMAGE and
+#                OPERATOR_IMAGE.
 #   MORE_IMAGES  additional image archives to load
 #   KEEP=1       leaves the cluster running
 #   STORE        a server binary; the local control plane uses three members of it instead of etcd.
@@ -15,6 +15,7 @@
 #
 # COMMAND receives these environment variables:
 #   KUBECONFIG, KUBECTL, ETCDCTL
+#   RUN_ID       identifies this run; COMMAND passes it to objects.sh to create objects
 #   REACH        "direct" if pod and Service IPs are routable, "forward" if port-forwarding is needed
 #   NODE_SH      a script that accepts "start|stop NODE" and "exec NODE COMMAND..."; empty if the
 #                nodes are not managed by this script
@@ -22,7 +23,12 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 repo=$PWD
 cache=${METASTORE_CACHE:-${HOME:-/root}/.cache/metastore}
-kind_name=metastore
+RUN_ID=$(od -An -N6 -tx1 /dev/urandom | tr -d ' \n')
+export RUN_ID
+kind_name=metastore-$RUN_ID
+run_kubeconfig=$cache/$RUN_ID.kubeconfig
+# started is set once this run may have created something that it has to tear down.
+started=
 read -ra images <<<"dist/metastore.tar dist/metastore-operator.tar ${MORE_IMAGES:-}"
 
 die() { echo "error: $*" >&2; exit 1; }
@@ -34,8 +40,6 @@ docker_is_running() { command -v docker >/dev/null && timeout 10 docker info >/d
 choose() {
   if [ -n "${CLUSTER:-}" ]; then
     echo "$CLUSTER"
-  elif [ -n "${KUBECONFIG:-}" ]; then
-    echo kubeconfig
   elif docker_is_running; then
     echo kind
   else
@@ -50,11 +54,21 @@ use_kubectl_from_path() {
 kubeconfig_up() {
   [ -n "${KUBECONFIG:-}" ] || die "CLUSTER=kubeconfig but KUBECONFIG is not set"
   use_kubectl_from_path
-  "$KUBECTL" version >/dev/null || die "the cluster in KUBECONFIG=$KUBECONFIG is not reachable"
-  export KUBECONFIG REACH=forward NODE_SH=
+  # Use a copy, so that switching contexts in another terminal does not redirect this run.
+  (umask 077 && "$KUBECTL" config view --minify --flatten >"$run_kubeconfig")
+  export KUBECONFIG=$run_kubeconfig REACH=forward NODE_SH=
+  local context crds
+  context=$("$KUBECTL" config current-context)
+  crds=$("$KUBECTL" get crds -o name) || die "cannot list the CRDs of context $context"
+  ! grep -q '\.metastore\.io$' <<<"$crds" ||
+    die "context $context already has MetaStore's CRDs; omit CLUSTER=kubeconfig to use a temporary cluster"
+  echo "using context $context"
+  started=1
 }
-kubeconfig_down() { :; }
-kubeconfig_hint() { echo "export KUBECONFIG=$KUBECONFIG"; }
+kubeconfig_down() { hack/cluster/objects.sh delete "$RUN_ID"; }
+kubeconfig_hint() {
+  printf 'export KUBECONFIG=%q\n# To remove it: KUBECTL=%q %q delete %s\n' "$KUBECONFIG" "$KUBECTL" "$repo/hack/cluster/objects.sh" "$RUN_ID"
+}
 
 kind_up() {
   KIND=$(command -v kind) || {
@@ -62,18 +76,19 @@ kind_up() {
     hack/build/stage.sh 'tools: kind' go build -C hack/tools -o "$KIND" sigs.k8s.io/kind
   }
   use_kubectl_from_path
-  export KUBECONFIG=$cache/kind.kubeconfig REACH=forward NODE_SH=$repo/hack/cluster/kind-node.sh
-  kind_down
-  hack/build/stage.sh 'kind: create the cluster' "$KIND" create cluster --quiet --name $kind_name --config hack/cluster/kind.yaml --kubeconfig "$KUBECONFIG" --wait 180s
-  hack/build/stage.sh 'kind: load the images' "$KIND" load image-archive --name $kind_name "${images[@]}"
+  export KUBECONFIG=$run_kubeconfig REACH=forward NODE_SH=$repo/hack/cluster/kind-node.sh
+  started=1
+  hack/build/stage.sh 'kind: create the cluster' "$KIND" create cluster --quiet --name "$kind_name" --config hack/cluster/kind.yaml --kubeconfig "$KUBECONFIG" --wait 180s
+  hack/build/stage.sh 'kind: load the images' "$KIND" load image-archive --name "$kind_name" "${images[@]}"
 }
-kind_down() { "$KIND" delete cluster --quiet --name $kind_name --kubeconfig "$KUBECONFIG"; }
-kind_hint() { echo "export KUBECONFIG=$KUBECONFIG"; }
+kind_down() { "$KIND" delete cluster --quiet --name "$kind_name" --kubeconfig "$KUBECONFIG"; }
+kind_hint() { printf 'export KUBECONFIG=%q\n# To remove it: %q delete cluster --name %s\n' "$KUBECONFIG" "$KIND" "$kind_name"; }
 
 local_up() {
-  [ "$(id -u)" = 0 ] || die "the local Kubernetes cluster requires root; otherwise, start Docker or set KUBECONFIG"
+  [ "$(id -u)" = 0 ] || die "the local Kubernetes cluster requires root; otherwise, start Docker, or pass CLUSTER=kubeconfig to use a test cluster of your own"
   exec 9>/run/metastore-local.lock # held until this script exits; child processes close the descriptor
   flock -n 9 || { echo "waiting for another run that uses the local Kubernetes cluster"; flock 9; }
+  started=1
   hack/cluster/kubernetes/cluster.sh up
   hack/cluster/kubernetes/cluster.sh load "${images[@]}"
   KUBECTL=$cache/kubernetes/assets/kubectl
@@ -87,13 +102,12 @@ clean_up() {
   local status=$?
   trap - EXIT INT TERM
   [ -z "$child" ] || { kill "$child" && wait "$child"; } 2>/dev/null || true
-  if [ "${KEEP:-}" = 1 ]; then
-    echo "left running (KEEP=1):"
-    "${kind}_hint"
-  elif [ "$kind" != kubeconfig ]; then
-    echo "tearing down the Kubernetes cluster ($kind)"
-    "${kind}_down" || status=1
+  if [ -n "$started" ]; then
+    [ "${KEEP:-}" != 1 ] || { echo "left running (KEEP=1):"; "${kind}_hint"; exit $status; }
+    echo "removing what this run created ($kind)"
+    "${kind}_down" || { echo "left running:"; "${kind}_hint"; exit 1; }
   fi
+  rm -f "$run_kubeconfig"
   exit $status
 }
 

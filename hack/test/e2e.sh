@@ -7,7 +7,7 @@ cache=${METASTORE_CACHE:-${HOME:-/root}/.cache/metastore}
 export HELM=$cache/kubernetes/bin/helm S3_SERVER=$cache/tools/versitygw
 export RELEASE=$PWD/../dist/release-here
 export METASTORE_E2E=1 E2E_LOGS=${E2E_LOGS:-$PWD/../dist/e2e-logs} E2E_SLOWEST=$PWD/../dist/e2e-slowest
-rm -rf "$E2E_LOGS" "$E2E_SLOWEST"
+rm -rf ../dist/e2e-logs "$E2E_SLOWEST" # a directory that the user names in E2E_LOGS is not ours to delete
 plain=()
 [ -t 1 ] || plain=(--no-color)
 # Specs mostly wait for pods, so four parallel processes work well even on two cores.

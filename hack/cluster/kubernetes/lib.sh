@@ -112,4 +112,4 @@ running_nodes() {
   return 0
 }
 
-need_root() { [ "$(id -u)" = 0 ] || die "the local Kubernetes cluster requires root; otherwise, use kind with Docker or set KUBECONFIG"; }
+need_root() { [ "$(id -u)" = 0 ] || die "the local Kubernetes cluster requires root; otherwise, use kind with Docker or pass CLUSTER=kubeconfig"; }
