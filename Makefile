@@ -23,6 +23,13 @@ RELEASE_URL    ?= https://metastore.io/releases/v$(VERSION)
 METASTORE_CACHE ?= $(HOME)/.cache/metastore
 export METASTORE_CACHE VERSION SERVER_IMAGE OPERATOR_IMAGE ETCD_IMAGE
 
+# Recipes do not inherit the variables that point servers and clients at the user's own systems, unless
+# they are set on make's command line. `make run` does, and a kubeconfig's credential plugin may need AWS_*.
+INHERITED := ETCD_STORAGE_ENGINE $(if $(filter kubeconfig,$(CLUSTER)),AWS_%)
+USER_ENV  := $(filter-out $(INHERITED),$(filter $(addsuffix %,$(shell cat hack/test/userenv/prefixes.txt 2>/dev/null)),$(.VARIABLES)))
+$(foreach name,$(USER_ENV),$(if $(filter environment,$(origin $(name))), \
+  $(eval unexport $(name)) $(eval run: export $(name) := $$(value $(name)))))
+
 TOOLS          := $(METASTORE_CACHE)/tools
 CONTROLLER_GEN := $(TOOLS)/controller-gen
 KUBECONFORM    := $(TOOLS)/kubeconform

@@ -54,6 +54,9 @@ var restricted = map[string][]string{
 	"hack/test/cgroup":               {"hack", "server/test"},
 }
 
+// testHelpers lists the packages that the tests of every component may import.
+var testHelpers = []string{"hack/test/cgroup", "hack/test/freeport", "hack/test/userenv"}
+
 // oracle is etcd's server. Tests compare against it, but production code must not depend on it,
 // except for message packages and the proxies behind two subcommands.
 const oracle = "go.etcd.io/etcd/server/v3"
@@ -104,7 +107,7 @@ func violation(l importLine) string {
 
 // layerViolation checks an import of one of this module's packages.
 func layerViolation(l importLine, target string) string {
-	if l.test && (under(l.dir, "hack") || target == "hack/test/freeport" || target == "hack/test/cgroup") {
+	if l.test && (under(l.dir, "hack") || underAny(target, testHelpers)) {
 		return ""
 	}
 	if allowed, ok := restricted[target]; ok {

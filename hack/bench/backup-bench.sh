@@ -19,6 +19,8 @@ finish() {
   rm -rf "$work"
 }
 trap finish EXIT
+# Another server on this port would pass the health check, and receive the benchmark's writes.
+! (: <>"/dev/tcp/${client/://}") 2>/dev/null || { echo "error: $client is in use" >&2; exit 1; }
 
 # start LOG COMMAND... starts a server and waits until it is healthy.
 start() {

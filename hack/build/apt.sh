@@ -14,7 +14,8 @@ done
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo)
 [ "$(id -u)" = 0 ] || command -v sudo >/dev/null || { echo "error: apt-get needs root or sudo to install: ${missing[*]}" >&2 && exit 1; }
-install() { "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"; }
+# Without --no-remove, apt-get resolves a conflict by removing the user's package, such as Docker for containerd.
+install() { "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-remove --no-install-recommends "${missing[@]}"; }
 
 echo "installing with apt-get: ${missing[*]}"
 log=$(mktemp)

@@ -13,7 +13,9 @@
 #   config             print the path of the administrator's kubeconfig
 . "$(dirname "$0")/lib.sh"
 
-packages='containerd runc containernetworking-plugins iptables nftables conntrack iproute2 busybox-static openssl'
+packages='containernetworking-plugins iptables nftables conntrack iproute2 busybox-static openssl'
+# Debian's container runtime would conflict with, or restart, one that was installed in another way.
+for name in containerd runc; do command -v $name >/dev/null || packages+=" $name"; done
 
 # system_images builds the images that every node runs, unless they are up to date.
 system_images() {

@@ -10,12 +10,15 @@ import (
 
 	"github.com/go-logr/logr"
 	ctrl "sigs.k8s.io/controller-runtime"
+
+	"metastore.io/metastore/hack/test/userenv"
 )
 
 // binaryDir holds the built binaries. Each is built once per test run.
 var binaryDir string
 
 func TestMain(m *testing.M) {
+	userenv.Clear()
 	ctrl.SetLogger(logr.Discard())
 	var err error
 	if binaryDir, err = os.MkdirTemp("", "metastore"); err != nil {

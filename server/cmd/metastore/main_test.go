@@ -9,6 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 
+	"metastore.io/metastore/hack/test/userenv"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -38,6 +39,7 @@ func TestMain(m *testing.M) {
 		ctlv3.MustStart()
 		os.Exit(0)
 	}
+	userenv.Clear()
 	member.Binary, member.Env = os.Args[0], []string{asServer + "=1"}
 	_ = flag.Set("test.parallel", "8") // most tests wait for members; the command line overrides this
 	os.Exit(m.Run())

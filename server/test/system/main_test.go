@@ -9,11 +9,13 @@ import (
 	"runtime/debug"
 	"testing"
 
+	"metastore.io/metastore/hack/test/userenv"
 	"metastore.io/metastore/server/test/system/member"
 )
 
 // TestMain builds the server binary once, so that the members run the same binary as users do.
 func TestMain(m *testing.M) {
+	userenv.Clear()
 	_ = flag.Set("test.parallel", "4") // The command line can override this.
 	dir, err := os.MkdirTemp("", "metastore")
 	if err == nil {

@@ -1,0 +1,72 @@
+package hack
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"metastore.io/metastore/hack/test/userenv"
+)
+
+func TestMain(m *testing.M) {
+	userenv.Clear()
+	m.Run()
+}
+
+func TestUsersSettingsAreHidden(t *testing.T) {
+	const value = "the user's $value"
+	all := []string{"AWS_PROFILE", "ETCDCTL_ENDPOINTS", "ETCD_WAL_DIR", "HELM_KUBEAPISERVER", "USE_EXISTING_CLUSTER"}
+	for _, name := range all {
+		t.Setenv(name, value)
+	}
+	visibleIn := func(environment string) []string {
+		return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !strings.Contains(environment, name+"="+value) })
+	}
+	for arguments, want := range map[string][]string{
+		"test CLUSTER=":           nil,
+		"test CLUSTER=kubeconfig": {"AWS_PROFILE"},
+		"run CLUSTER=":            all,
+	} {
+		cmd := exec.Command("make", append([]string{"-C", "..", "-f", "Makefile", "-f", "-"}, strings.Fields(arguments)...)...)
+		cmd.Stdin = strings.NewReader("test run: ; @env\n") // replaces the recipes
+		cmd.Env = append(os.Environ(), "MAKEFLAGS=")
+		out, err := cmd.Output()
+		if got := visibleIn(string(out)); err != nil || !slices.Equal(got, want) {
+			t.Errorf("make %s: %v; the recipe sees %q, want %q", arguments, err, got, want)
+		}
+	}
+	userenv.Clear()
+	if got := visibleIn(strings.Join(os.Environ(), "\n")); len(got) > 0 {
+		t.Errorf("tests see %q", got)
+	}
+}
+
+func TestEnvtestPackagesClearTheEnvironment(t *testing.T) {
+	lines := readImports(t, "..")
+	for _, l := range lines {
+		clears := func(other importLine) bool { return other.dir == l.dir && other.target == module+"/hack/test/userenv" }
+		if strings.HasSuffix(l.target, "/envtest") && !slices.ContainsFunc(lines, clears) {
+			t.Errorf("%s uses envtest, so its TestMain must call userenv.Clear", l.dir)
+		}
+	}
+}
+
+func TestAptNeverRemovesPackages(t *testing.T) {
+	bin := t.TempDir()
+	for name, script := range map[string]string{
+		"id":         "echo 0",
+		"dpkg-query": "exit 1",
+		"apt-get":    `echo "$@" | grep -e --no-remove`,
+	} {
+		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	if out, err := exec.Command("build/apt.sh", "some-package").CombinedOutput(); err != nil {
+		t.Errorf("apt-get ran without --no-remove: %v\n%s", err, out)
+	}
+}

@@ -1,0 +1,12 @@
+package controllertest
+
+import (
+	"testing"
+
+	"metastore.io/metastore/hack/test/userenv"
+)
+
+func TestMain(m *testing.M) {
+	userenv.Clear()
+	m.Run()
+}
