@@ -2,6 +2,7 @@ package hack
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -42,8 +43,8 @@ func (m *localMember) output() string {
 	return m.out.String()
 }
 
-func (l *localCluster) command(member string) *exec.Cmd {
-	cmd := exec.Command("cluster/run.sh", member, l.data)
+func (l *localCluster) command(ctx context.Context, member string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "cluster/run.sh", member, l.data)
 	cmd.Env = append(os.Environ(), l.environment...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C signals the whole process group
 	return cmd
@@ -52,15 +53,18 @@ func (l *localCluster) command(member string) *exec.Cmd {
 // start starts a member and waits until it prints the next steps.
 func (l *localCluster) start(member string) *localMember {
 	l.t.Helper()
-	m := &localMember{cmd: l.command(member), exited: make(chan error, 1)}
+	m := &localMember{cmd: l.command(l.t.Context(), member), exited: make(chan error, 1)}
 	m.cmd.Stdout, m.cmd.Stderr = m, m
 	if err := m.cmd.Start(); err != nil {
 		l.t.Fatal(err)
 	}
 	l.t.Cleanup(func() { _ = syscall.Kill(-m.cmd.Process.Pid, syscall.SIGKILL) }) // the process has already exited, unless the test failed
 	go func() { m.exited <- m.cmd.Wait() }()
-	for deadline := time.Now().Add(60 * time.Second); !strings.Contains(m.output(),
-		"In another terminal:"); time.Sleep(20 * time.Millisecond) {
+	lastHint := "get greeting"
+	if member == "1" {
+		lastHint = "MEMBER=3"
+	}
+	for deadline := time.Now().Add(60 * time.Second); !strings.Contains(m.output(), lastHint); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			l.t.Fatalf("member %s says no more than\n%s", member, m.output())
 		}
@@ -91,7 +95,9 @@ func (l *localCluster) interrupt(members ...*localMember) {
 // wantStartError checks that starting the member fails with a one-line error that contains want.
 func (l *localCluster) wantStartError(member, want string) {
 	l.t.Helper()
-	out, err := l.command(member).CombinedOutput()
+	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
+	defer cancel()
+	out, err := l.command(ctx, member).CombinedOutput()
 	if err == nil || strings.Count(string(out), "\n") != 1 || !strings.Contains(string(out), want) {
 		l.t.Errorf("member %s: %v, %q; want a line with %q", member, err, out, want)
 	}
@@ -115,6 +121,25 @@ func (l *localCluster) runHint(m *localMember, substr string) string {
 	return ""
 }
 
+// checkForeignServerIsNotJoined runs a server of the user's on the URLs of member 1.
+func (l *localCluster) checkForeignServerIsNotJoined(server, client, peer string) {
+	l.t.Helper()
+	cmd := exec.Command(server, "--name=production", "--data-dir="+l.t.TempDir(), "--storage-engine=memory",
+		"--listen-client-urls="+client, "--advertise-client-urls="+client,
+		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=production="+peer)
+	if err := cmd.Start(); err != nil {
+		l.t.Fatal(err)
+	}
+	defer cmd.Wait()
+	defer cmd.Process.Kill()
+	for deadline := time.Now().Add(time.Minute); exec.Command(server, "ctl", "--endpoints="+client, "get", "k").Run() != nil; {
+		if time.Now().After(deadline) {
+			l.t.Fatal("the server does not respond")
+		}
+	}
+	l.wantStartError("2", "make run did not start the server")
+}
+
 // TestRun follows every step that `make run` suggests to a new user.
 func TestRun(t *testing.T) {
 	var ports []string
@@ -130,9 +155,14 @@ func TestRun(t *testing.T) {
 	}
 	l := &localCluster{t: t, data: filepath.Join(t.TempDir(), "a folder"), environment: []string{
 		"METASTORE=" + server,
-		"PORTS=" + strings.Join(ports, " "), "ETCDCTL_ENDPOINTS=127.0.0.1:" + ports[0],
+		"PORTS=" + strings.Join(ports, " "),
+		"ETCDCTL_ENDPOINTS=unix://" + filepath.Join(t.TempDir(), "production"), // no command may use it
 	}}
 	l.wantStartError("2", "start it with: make run")
+	t.Setenv("ETCD_CONFIG_FILE", filepath.Join(t.TempDir(), "production.yaml"))
+	l.wantStartError("1", "ETCD_CONFIG_FILE is set")
+	t.Setenv("ETCD_CONFIG_FILE", "")
+	l.checkForeignServerIsNotJoined(server, "http://127.0.0.1:"+ports[0], "http://127.0.0.1:"+ports[1])
 	first := l.start("1")
 	l.wantStartError("1", fmt.Sprintf("port %s is in use", ports[0]))
 	l.runHint(first, "ctl put greeting hello")

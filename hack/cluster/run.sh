@@ -17,12 +17,31 @@ first=http://127.0.0.1:${ports[0]}
 first_peer=http://127.0.0.1:${ports[1]}
 [ "$member" = 1 ] || data=$data-$member
 
+# These settings would make the member use the files or the peers of another installation.
+for name in ETCD_CONFIG_FILE ETCD_WAL_DIR ETCD_DISCOVERY_SRV ETCD_DISCOVERY_ENDPOINTS; do
+  [ -z "${!name:-}" ] || fail "$name is set; unset it, or run $metastore yourself"
+done
+
+# The user's ETCDCTL_* variables are meant for another cluster, so neither this script nor the
+# commands that it suggests may use them.
+clean_env=
+for name in ${!ETCDCTL_*}; do
+  clean_env="${clean_env:-env }-u $name "
+  unset "$name"
+done
+
 for url in "$client" "$peer"; do
   ! (: <>"/dev/tcp/127.0.0.1/${url##*:}") 2>/dev/null || fail "port ${url##*:} is in use; is member $member already running?"
 done
 
 # ctl URL ARGUMENTS... runs metastore ctl against the member at URL.
 ctl() { ETCDCTL_ENDPOINTS=$1 "$metastore" ctl "${@:2}"; }
+# suggest ARGUMENTS prints a metastore ctl command for this member.
+suggest() {
+  local flag=" --endpoints=${client#http://}"
+  [ "$client" != http://127.0.0.1:2379 ] || flag=
+  printf '  %s%q ctl %s%s\n' "$clean_env" "$metastore" "$1" "$flag"
+}
 show() { printf '+ %s\n' "$*"; }
 
 server=("$metastore" --name="member-$member" --data-dir="$data"
@@ -34,6 +53,8 @@ else
   server+=(--initial-cluster="member-1=$first_peer,member-$member=$peer" --initial-cluster-state=existing)
   if [ ! -e "$data/MARKER" ]; then
     members=$(ctl "$first" --command-timeout=2s member list 2>/dev/null) || fail "member $member cannot join, because member 1 is not responding on $first; start it with: make run"
+    # Adding a voter to someone else's single member would take its quorum.
+    [[ $members == *", member-1, $first_peer,"* ]] || fail "member $member cannot join, because make run did not start the server on $first"
     if [[ $members != *"$peer,"* ]]; then
       add=(member add "member-$member" --peer-urls="$peer")
       show "$metastore" ctl "${add[@]}"
@@ -69,14 +90,17 @@ hints() {
   printf '\nMember %s is serving on %s with the %s engine. Press Ctrl-C to stop it.\nData directory: %s\nLog file: %s.log\n' "$member" "$client" "$engine" "$data" "$data"
   if [ "$member" != 1 ]; then
     printf 'The cluster needs a quorum: both members of two, or any two of three.\n'
-    printf '\nIn another terminal:\n  %q ctl --endpoints=%s get greeting\n' "$metastore" "${client#http://}"
+    printf '\nIn another terminal:\n'
+    suggest 'get greeting'
     return 0
   fi
   local make data_dir_arg=''
   printf -v make 'make -C %q run' "$PWD"
   [ "$data" -ef "${METASTORE_CACHE:-$HOME/.cache/metastore}/data" ] || printf -v data_dir_arg ' DATA_DIR=%q' "$data"
   printf '\nIn another terminal:\n'
-  printf '  %q ctl %s\n' "$metastore" 'put greeting hello' "$metastore" 'get greeting' "$metastore" 'watch greeting'
+  suggest 'put greeting hello'
+  suggest 'get greeting'
+  suggest 'watch greeting'
   printf '  %s MEMBER=%s%s\n' "$make" 2 "$data_dir_arg" "$make" 3 "$data_dir_arg"
 }
 hints &
