@@ -207,18 +207,7 @@ func (s *cliSession) promptForConfirmation(ctx context.Context, confirmed bool, 
 // formatKubectlCommand returns a shell-quoted kubectl command with this session's connection flags, so that the user
 // can paste it.
 func (s *cliSession) formatKubectlCommand(namespace string, args ...string) string {
-	flags := []string{"-n", namespace}
-	s.connectionFlags.VisitAll(func(f *pflag.Flag) {
-		values := []string{f.Value.String()}
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			values = list.GetSlice()
-		}
-		for _, value := range values {
-			if f.Changed {
-				flags = append(flags, "--"+f.Name+"="+value)
-			}
-		}
-	})
+	flags := append([]string{"-n", namespace}, s.connectionArgs()...)
 	words := []string{"kubectl"}
 	for _, word := range args {
 		if word == "--" {
@@ -231,6 +220,22 @@ func (s *cliSession) formatKubectlCommand(namespace string, args ...string) stri
 		words[i] = shellQuote(word)
 	}
 	return strings.Join(words, " ")
+}
+
+// connectionArgs returns the connection flags that the user has set.
+func (s *cliSession) connectionArgs() (flags []string) {
+	s.connectionFlags.VisitAll(func(f *pflag.Flag) {
+		values := []string{f.Value.String()}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		for _, value := range values {
+			if f.Changed {
+				flags = append(flags, "--"+f.Name+"="+value)
+			}
+		}
+	})
+	return flags
 }
 
 // printResult prints one line of a command's result.

@@ -191,8 +191,7 @@ func preRestoreBackupNotice(backedUp bool) string {
 func (s *cliSession) checkCanRestore(f *advice.ObservedCluster) error {
 	switch r := f.RunningRestore(); {
 	case f.IsOperatorDown():
-		return errors.New(
-			"the operator is not running, so the restore would not start; start the operator first (see kubectl metastore status)")
+		return errors.New("the operator is not running, so the restore would not start; start the operator first")
 	case r != nil:
 		return fmt.Errorf("restore %s is still in progress; see: %s", r.Name,
 			s.formatKubectlCommand(s.namespace, "describe", "metastorerestore", r.Name))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"time"
 
@@ -184,16 +185,35 @@ func (s *cliSession) buildFindingTable(all []advice.Finding) (t textTable) {
 		return textTable{{"Next step", "No action is needed."}}
 	}
 	first := all[0]
-	t.addRow("Cause", first.Cause)
-	t.addRow("Next step", first.Remedy)
+	t.addRow("Cause", s.addConnectionFlags(first.Cause))
+	t.addRow("Next step", s.completeMentionedCommands(first.Remedy))
 	if first.KubectlArgs != nil {
 		t.addRow("", s.formatKubectlCommand(first.Namespace, first.KubectlArgs...))
 	}
 	for _, other := range all[1:min(len(all), maxPrintedFindings)] {
-		t.addRow("Also", other.Cause)
+		t.addRow("Also", s.addConnectionFlags(other.Cause))
 	}
 	if len(all) > maxPrintedFindings {
 		t.addRow("Also", fmt.Sprintf("%d more", len(all)-maxPrintedFindings))
 	}
 	return t
+}
+
+var mentionedCommand = regexp.MustCompile("`kubectl [^`]+`")
+
+// completeMentionedCommands adds the namespace and the connection flags to the commands in a remedy.
+func (s *cliSession) completeMentionedCommands(remedy string) string {
+	return mentionedCommand.ReplaceAllStringFunc(remedy, func(command string) string {
+		return "`" + s.formatKubectlCommand(s.namespace, strings.Fields(strings.Trim(command, "`"))[1:]...) + "`"
+	})
+}
+
+// addConnectionFlags adds the connection flags to the kubectl commands in a message of the operator, which knows
+// the namespace, but not the user's context.
+func (s *cliSession) addConnectionFlags(message string) string {
+	command := "kubectl "
+	for _, flag := range s.connectionArgs() {
+		command += shellQuote(flag) + " "
+	}
+	return strings.NewReplacer("kubectl exec ", command+"exec ", "kubectl get ", command+"get ").Replace(message)
 }

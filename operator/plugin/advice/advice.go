@@ -11,6 +11,7 @@ import (
 
 // Finding is a problem with the cluster and the recommended remedy.
 type Finding struct {
+	// Remedy may mention kubectl commands in backticks. The plugin adds the cluster's namespace and context to them.
 	Cause, Remedy string
 	// KubectlArgs holds the kubectl arguments that apply the remedy, to be run in Namespace. It is nil if there
 	// is no such command.
@@ -40,6 +41,11 @@ func Diagnose(f *ObservedCluster) []Finding {
 // pluginCommandArgs returns the kubectl arguments that run a plugin subcommand on the cluster.
 func (f *ObservedCluster) pluginCommandArgs(command string, args ...string) []string {
 	return append([]string{"metastore", command, f.Cluster.Name}, args...)
+}
+
+// mention returns a plugin subcommand for the cluster, for use in a Remedy.
+func (f *ObservedCluster) mention(command string) string {
+	return fmt.Sprintf("`kubectl metastore %s %s`", command, f.Cluster.Name)
 }
 
 func (f *ObservedCluster) findingSuggestingSpecEdit(cause string) Finding {

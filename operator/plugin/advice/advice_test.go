@@ -201,6 +201,12 @@ func TestNextStep(t *testing.T) {
 		"out of memory": {
 			all(notReady(v1alpha1.ReasonMemberUnhealthy), withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi",
 		},
+		"foreign member that may be a pod's": {
+			all(stalled(v1alpha1.ReasonUnmanagedMember), func(f *ObservedCluster) {
+				f.MemberIDsWithoutPod = []string{"ff"}
+				f.MemberPods = []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Name: "store-2"}}}
+			}), "team: metastore ctl store -- member list",
+		},
 		"foreign member": {
 			all(stalled(v1alpha1.ReasonUnmanagedMember), func(f *ObservedCluster) { f.MemberIDsWithoutPod = []string{"ff"} }),
 			"team: metastore ctl store -- member remove ff",

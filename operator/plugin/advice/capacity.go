@@ -55,8 +55,10 @@ func (f *ObservedCluster) diagnoseExceededQuota(cause string) Finding {
 }
 
 // restrictedPrefixRemedy precedes the advice to raise a quota.
-const restrictedPrefixRemedy = "Stop the client that writes there (see `kubectl metastore top`) and delete its keys; " +
-	"the restriction then ends by itself. If the growth is intended: "
+func (f *ObservedCluster) restrictedPrefixRemedy() string {
+	return "Stop the client that writes there (see " + f.mention("top") + ") and delete its keys; " +
+		"the restriction then ends by itself. If the growth is intended: "
+}
 
 // diagnoseQuotaPressure reports a restricted prefix or a nearly full quota, unless the cluster is already stalled or
 // busy because of its quota.
@@ -67,7 +69,7 @@ func (f *ObservedCluster) diagnoseQuotaPressure() []Finding {
 	}
 	finding := f.diagnoseExceededQuota(c.Message)
 	if c.Reason == v1alpha1.ReasonPrefixRestricted {
-		finding.Remedy = restrictedPrefixRemedy + finding.Remedy
+		finding.Remedy = f.restrictedPrefixRemedy() + finding.Remedy
 	}
 	return []Finding{finding}
 }

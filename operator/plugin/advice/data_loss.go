@@ -33,10 +33,10 @@ func (f *ObservedCluster) diagnoseQuorumLoss(cause string) Finding {
 		return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("recover")}
 	case lossIsPermanent:
 		step := "An unreachable member may have the newest data. Bring it back first. " +
-			"Use `kubectl metastore recover` or `restore` only if you cannot."
+			"Use " + f.mention("recover") + " or " + f.mention("restore") + " only if you cannot."
 		return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("members")}
 	}
-	step := "Bring the other members back, and no data is lost. Use `kubectl metastore recover` only if they are permanently gone."
+	step := "Bring the other members back, and no data is lost. Use " + f.mention("recover") + " only if they are permanently gone."
 	return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("members")}
 }
 
@@ -87,6 +87,14 @@ func (f *ObservedCluster) recommendRestore(cause string) Finding {
 func (f *ObservedCluster) diagnoseMemberWithoutPod(cause string) Finding {
 	if len(f.MemberIDsWithoutPod) == 0 {
 		return Finding{Cause: cause, Remedy: "Look up the member's ID.", KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "list")}
+	}
+	for _, pod := range f.MemberPods {
+		if !slices.ContainsFunc(f.Cluster.Status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == pod.Name && m.ID != "" }) {
+			return Finding{
+				Cause: cause, Remedy: "Check whether the member runs in " + pod.Name + " with a wrong peer URL.",
+				KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "list"),
+			}
+		}
 	}
 	id := f.MemberIDsWithoutPod[0]
 	return Finding{

@@ -52,7 +52,7 @@ func (f *ObservedCluster) diagnoseKeyspaces() (all []Finding) {
 			finding.KubectlArgs = []string{"metastore", "grow", "--keyspace=" + k.Name, "--quota=" + quota.String()}
 		}
 		if problem.Reason == v1alpha1.ReasonPrefixRestricted {
-			finding.Remedy = restrictedPrefixRemedy + finding.Remedy
+			finding.Remedy = f.restrictedPrefixRemedy() + finding.Remedy
 		}
 		all = append(all, finding)
 	}
