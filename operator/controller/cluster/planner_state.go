@@ -32,6 +32,7 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 		MembershipKnown: o.memberResponses.MemberListErr == nil && len(o.memberResponses.Members) > 0,
 		ClusterID:       o.memberResponses.ClusterID, StatusClusterID: parseHexID(c.Status.ClusterID),
 		CurrentOperation: o.lastOperation(), PreviousClusterObjectName: o.objectLeftByDeletedCluster(),
+		CtlCommand: resources.ExecCommand(c, "ctl"),
 	}
 	w := &o.plannerState
 	if o.specErr != nil {

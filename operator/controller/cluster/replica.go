@@ -11,7 +11,7 @@ import (
 // observeReplica reads the default keyspace's role in replication. It does so even without spec.replicaOf, because
 // the cluster may have been fenced, or made a replica from the command line.
 func (o *observedCluster) observeReplica(ctx context.Context) {
-	o.replica = replica.Store{Object: o.cluster, Spec: o.cluster.Spec.ReplicaOf, LastStatus: o.cluster.Status.Replica}
+	o.replica = replica.Store{Object: o.cluster, Cluster: o.cluster, Spec: o.cluster.Spec.ReplicaOf, LastStatus: o.cluster.Status.Replica}
 	if o.plannerState.MembershipKnown {
 		o.replica.Observe(ctx, o.memberClient, o.voterEndpoints())
 	}

@@ -45,7 +45,7 @@ var _ = Describe("After data loss, the operator", func() {
 		Eventually(func(g Gomega) {
 			stalled := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
-			g.Expect(stalled.Message).To(ContainSubstring("etcdctl member remove"))
+			g.Expect(stalled.Message).To(HaveSuffix("-n %s service/x -c metastore -- metastore ctl member remove %s", f.namespace, id))
 		}).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 		Expect(f.fake.RemoveMember(ctx, nil, parseMember(id))).To(Succeed())

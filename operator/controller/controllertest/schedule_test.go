@@ -176,7 +176,7 @@ var _ = Describe("A backup schedule", func() {
 		Expect(c.Message).To(ContainSubstring("DestinationFull"))
 		// The Ready condition is the one that kubectl get shows.
 		reported := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady)
-		Expect(reported.Message).To(Equal(c.Message + "; run kubectl get metastorebackups for details"))
+		Expect(reported.Message).To(Equal(c.Message + "; for details, run: kubectl get metastorebackups -n " + f.namespace))
 		Expect(f.events.all()).To(ContainElement(HavePrefix("Warning BackupCurrent BackupFailed: ")))
 		By("keeping all backups when the schedule is deleted")
 		Expect(kube.Delete(ctx, s)).To(Succeed())

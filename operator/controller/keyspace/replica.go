@@ -14,7 +14,7 @@ import (
 // promotion. It returns d, or the reason why replication keeps the keyspace from being ready.
 func (r *Reconciler) reconcileReplica(ctx context.Context, o *observedKeyspace, d keyspace.Decision) keyspace.Decision {
 	k, w := o.keyspaceObject, &o.plannerState
-	o.replica = replica.Store{Object: k, Spec: k.Spec.ReplicaOf, LastStatus: k.Status.Replica, Keyspace: w.Name}
+	o.replica = replica.Store{Object: k, Cluster: o.cluster, Spec: k.Spec.ReplicaOf, LastStatus: k.Status.Replica, Keyspace: w.Name}
 	if w.ObservedKeyspace == nil || w.Deleting || w.RestorePendingReason != nil {
 		return d
 	}

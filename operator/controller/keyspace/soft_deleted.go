@@ -8,6 +8,7 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/resources"
 )
 
 // observeSoftDeletedKeyspace checks whether the keyspace was deleted on the server but can still be
@@ -18,20 +19,21 @@ import (
 // means that both were restored from a backup of Kubernetes objects. Otherwise it is treated as new, because
 // deleting and recreating the object is the documented way to get an empty keyspace.
 func (r *Reconciler) observeSoftDeletedKeyspace(ctx context.Context, o *observedKeyspace) error {
-	const recoverable = "Keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; " +
-		"to start with an empty one, "
+	const advice = "Keyspace %s was deleted; to start with an empty one, %s; to recover it within a day, run: %s"
 	w := &o.plannerState
 	w.SoftDeletedKeyspaceExists = true
+	w.UndeleteCommand = resources.ExecCommand(o.cluster, "keyspace") + " undelete " + w.Name
 	if w.Deleting {
 		return nil
 	}
 	if w.PreviouslyCreated {
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSoftDeleted, recoverable+"delete this object and create it again", w.Name)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSoftDeleted, advice,
+			w.Name, "delete this object and create it again", w.UndeleteCommand)
 		return nil
 	}
 	s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, w.SecretName, &corev1.Secret{})
 	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && o.isSecretOfDeletedKeyspace(s) {
-		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSoftDeleted, recoverable+"delete Secret %[2]s", w.Name, s.Name)
+		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSoftDeleted, advice, w.Name, "delete Secret "+s.Name, w.UndeleteCommand)
 	}
 	return err
 }

@@ -20,13 +20,15 @@ func TestRecoverableKeyspaceOfAnObjectWithoutStatus(t *testing.T) {
 	}{
 		"restored with its Secret": {
 			func(s *corev1.Secret) { s.OwnerReferences = nil }, keyspace.NoAction,
-			"undelete a; to start with an empty one, delete Secret s",
+			"to start with an empty one, delete Secret s; to recover it within a day, run: " +
+				"kubectl exec -n stores service/shared -c metastore -- metastore keyspace undelete a",
 		},
 		"new":                      {func(s *corev1.Secret) { s.Name = "other" }, keyspace.CreateKeyspace, "undelete a --as"},
 		"new, with its own Secret": {func(*corev1.Secret) {}, keyspace.CreateKeyspace, "undelete a --as"},
 	} {
 		o := &observedKeyspace{
 			keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}},
+			cluster:        &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "stores", Name: "shared"}},
 			plannerState:   keyspace.State{Name: "a", SecretName: "s"},
 		}
 		secret := newSecret(o)

@@ -21,6 +21,7 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/member"
 	plan "metastore.io/metastore/operator/plan/replica"
+	"metastore.io/metastore/operator/resources"
 )
 
 // lagStep is the resolution of status.replica.lagSeconds. It exceeds the lag that a current replica can report,
@@ -34,6 +35,8 @@ type Store struct {
 	Object     client.Object
 	Spec       *v1alpha1.ReplicaSpec
 	LastStatus *v1alpha1.ReplicaStatus
+	// Cluster hosts the keyspace.
+	Cluster *v1alpha1.MetaStoreCluster
 	// Keyspace is empty for the default keyspace.
 	Keyspace string
 	// NotAllowed, if set, explains why the object may not configure a source.
@@ -214,7 +217,7 @@ func (s *Store) Report() Report {
 	case plan.DemotionProblem(s.Spec, *r) != "": // also while Apply is not called, as for a paused cluster
 		return stalled(v1alpha1.ReasonReplicaRejected, plan.DemotionProblem(s.Spec, *r))
 	case r.Diverged:
-		return stalled(v1alpha1.ReasonReplicaDiverged, r.Error+"; "+divergenceAdvice(r, s.Keyspace))
+		return stalled(v1alpha1.ReasonReplicaDiverged, r.Error+"; "+s.divergenceAdvice(r))
 	case r.PromotionError != "":
 		return stalled(v1alpha1.ReasonReplicaPromotionRefused, r.PromotionError)
 	case r.Error != "":
@@ -238,14 +241,16 @@ func (s *Store) Report() Report {
 	return waiting(v1alpha1.ReasonReplicaLoading, "waiting to start the replica")
 }
 
-// divergenceAdvice names the two ways to end the divergence of r, which is the state of the given keyspace.
-func divergenceAdvice(r *member.Replica, keyspace string) string {
+// divergenceAdvice names the two ways to end the divergence of r.
+func (s *Store) divergenceAdvice(r *member.Replica) string {
 	const keep, discard = "to keep the replica's data, set spec.replicaOf.promote to Force or Detach", "to discard it, "
+	// The primary has a keyspace with the same name, and may have the same namespace and name in another context.
+	deleteKeyspace := "run in this standby's kubeconfig context: " + resources.ExecCommand(s.Cluster, "keyspace") + " delete "
 	switch {
 	case r.BelongsToStandby:
-		return keep + " in the MetaStoreCluster; " + discard + "run in a member: metastore keyspace delete " + keyspace
+		return keep + " in the MetaStoreCluster; " + discard + deleteKeyspace + s.Keyspace
 	case r.DivergedKeyspace != "":
-		return keep + "; " + discard + "run in a member: metastore keyspace delete " + r.DivergedKeyspace
+		return keep + "; " + discard + deleteKeyspace + r.DivergedKeyspace
 	}
 	return fmt.Sprintf("%s; %sset spec.replicaOf.discardDataAtRevision to %d, after removing it if it already has that value",
 		keep, discard, r.Revision)

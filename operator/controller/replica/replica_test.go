@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/events"
 
 	"metastore.io/metastore/api/v1alpha1"
@@ -30,16 +31,18 @@ func TestNewStandbyIsLoadingUntilAllKeyspacesAre(t *testing.T) {
 }
 
 func TestStalledStatesSayWhatToDo(t *testing.T) {
+	const inStandby = "kubectl exec -n stores service/west -c metastore -- metastore "
+	standby := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "stores", Name: "west"}}
 	for _, c := range []struct {
 		observed       member.Replica
 		reason, advice string
 	}{
 		{member.Replica{Diverged: true, Revision: 7}, v1alpha1.ReasonReplicaDiverged, "discardDataAtRevision to 7"},
-		{member.Replica{Diverged: true, DivergedKeyspace: "red"}, v1alpha1.ReasonReplicaDiverged, "keyspace delete red"},
-		{member.Replica{Diverged: true, BelongsToStandby: true}, v1alpha1.ReasonReplicaDiverged, "keyspace delete blue"},
+		{member.Replica{Diverged: true, DivergedKeyspace: "red"}, v1alpha1.ReasonReplicaDiverged, inStandby + "keyspace delete red"},
+		{member.Replica{Diverged: true, BelongsToStandby: true}, v1alpha1.ReasonReplicaDiverged, inStandby + "keyspace delete blue"},
 		{member.Replica{Phase: v1alpha1.ReplicaPromoted, PromotionID: "p"}, v1alpha1.ReasonReplicaRejected, "demote to p"},
 	} {
-		s := &Store{Spec: &v1alpha1.ReplicaSpec{}, Keyspace: "blue", observed: &c.observed}
+		s := &Store{Spec: &v1alpha1.ReplicaSpec{}, Cluster: standby, Keyspace: "blue", observed: &c.observed}
 		if got := s.Report(); !got.Stalled || got.Reason != c.reason || !strings.Contains(got.Message, c.advice) {
 			t.Errorf("%+v: got %+v", c, got)
 		}

@@ -153,7 +153,7 @@ func (r *Reconciler) updateStatus(
 	// Copy the warning about overdue backups to the Ready condition, whose message kubectl get displays.
 	case applicable && c.Status == metav1.ConditionFalse:
 		set(v1alpha1.ConditionReady,
-			kube.TrueCondition(v1alpha1.ReasonScheduled, c.Message+"; run kubectl get metastorebackups for details"))
+			kube.TrueCondition(v1alpha1.ReasonScheduled, c.Message+"; for details, run: kubectl get metastorebackups -n "+s.Namespace))
 	case changes.health.State == backup.ArchiveDegraded:
 		set(v1alpha1.ConditionReady, kube.TrueCondition(v1alpha1.ReasonScheduled,
 			"Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))

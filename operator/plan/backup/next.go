@@ -205,7 +205,7 @@ func planDeletion(w *State) Decision {
 		return Decision{
 			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactLeft, EmitWarningEvent: true,
 			Message: "Keeping the artifact, because this backup is a copy and its original may still exist elsewhere; " +
-				"delete it with metastore backup delete",
+				"if it is not needed, delete it with metastore backup delete",
 		}
 	case w.DestinationPVCDeleted:
 		return Decision{
@@ -220,7 +220,7 @@ func planDeletion(w *State) Decision {
 		return Decision{
 			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactLeft, EmitWarningEvent: true,
 			Message: "Keeping the artifact, because it is not from the current cluster and may belong to another cluster with the same " +
-				"name; delete it with metastore backup delete",
+				"name; if it is not needed, delete it with metastore backup delete",
 		}
 	case w.MayHavePartialOutput, w.ttlExpired(w.DeletionRequestedAt.Add(maxClockSkew)):
 	case w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionDelay)):
@@ -233,7 +233,7 @@ func planDeletion(w *State) Decision {
 		return Decision{
 			Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactLeft, EmitWarningEvent: true,
 			Message: "Keeping the artifact, because its cluster or keyspace has no other complete backup; " +
-				"delete it with metastore backup delete",
+				"if it is not needed, delete it with metastore backup delete",
 		}
 	}
 	return Decision{Action: StartArtifactDeleteJob, Reason: v1alpha1.ReasonBackupDeletingArtifact, Message: "Deleting the artifact"}

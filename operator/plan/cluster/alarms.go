@@ -69,7 +69,7 @@ func (w *State) replaceCorruptMember(m Member, corrupt map[MemberID]bool) *Decis
 				"operator; remove it manually", uint64(m.ID))
 	case w.Spec.Repair.ManualOnly:
 		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, v1alpha1.ReasonDataCorrupt,
-			"the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
+			"the data of member %d is inconsistent with the other members; %s", m.Ordinal, w.manualRepairAdvice(m))
 	}
 	if m.IsLeader {
 		for _, transferee := range w.Members {

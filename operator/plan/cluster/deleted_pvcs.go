@@ -42,7 +42,7 @@ func (w *State) replaceVolume(m Member, reason string) *Decision {
 	switch {
 	case reason == v1alpha1.ReasonVolumeDeleted && w.Spec.Repair.ManualOnly:
 		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s",
-			describeMemberFailure(m.Ordinal, reason), manualRepairAdvice)
+			describeMemberFailure(m.Ordinal, reason), w.manualRepairAdvice(m))
 	case !ok || !w.pvcDeleted(m.Ordinal):
 		return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), reason,
 			"member %d has stopped and its PVC was deleted; replacing the member", m.Ordinal)

@@ -169,7 +169,7 @@ func (w *State) planLearnerStep(m Member) *Decision {
 func (w *State) replaceLearner(op v1alpha1.OperationType, m Member, reason string) *Decision {
 	p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
 	if w.Spec.Repair.ManualOnly {
-		return w.waitWithTimeout(op, m.Ordinal, 0, reason, "%s; %s", describeMemberFailure(m.Ordinal, reason), manualRepairAdvice)
+		return w.waitWithTimeout(op, m.Ordinal, 0, reason, "%s; %s", describeMemberFailure(m.Ordinal, reason), w.manualRepairAdvice(m))
 	}
 	until := p.ReadyChangedAt.Add(w.repairGracePeriodForReason(reason))
 	if earliest := v.CreatedAt.Add(w.Limits.MinRepairInterval); earliest.After(until) {

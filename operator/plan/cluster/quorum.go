@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"time"
 
 	"metastore.io/metastore/api/v1alpha1"
@@ -89,9 +90,19 @@ func reportUnmanagedMembers(w *State, blocked *[]SpecProblem) *stageResult {
 		if m.Ordinal < 0 {
 			*blocked = append(*blocked,
 				SpecProblem{Reason: v1alpha1.ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
-					"any of its pods; remove it with etcdctl member remove if it is not needed"})
+					"any of its pods; " + w.unmanagedMemberAdvice(m)})
 			break
 		}
 	}
 	return nil
+}
+
+// unmanagedMemberAdvice advises removing m, unless it may be running in a pod that the operator could not match to it.
+func (w *State) unmanagedMemberAdvice(m Member) string {
+	for ordinal := range w.PodsByOrdinal {
+		if !slices.ContainsFunc(w.Members, func(other Member) bool { return other.Ordinal == ordinal }) {
+			return "a pod has no member either, so check the peer URLs: " + w.CtlCommand + " member list"
+		}
+	}
+	return "if it is not needed, remove it: " + w.removeCommand(m)
 }

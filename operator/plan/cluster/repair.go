@@ -95,7 +95,7 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 			"%s; the member will be replaced after learner %d has joined", cause, other.Ordinal)
 	}
 	if w.Spec.Repair.ManualOnly {
-		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s", cause, manualRepairAdvice)
+		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s", cause, w.manualRepairAdvice(m))
 	}
 	if until := p.ReadyChangedAt.Add(w.repairGracePeriodForReason(reason)); w.Now.Before(until) {
 		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", cause)
@@ -111,8 +111,14 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 }
 
 // manualRepairAdvice tells the user what to do if spec.repair.mode is Manual.
-const manualRepairAdvice = "spec.repair.mode is Manual, " +
-	"so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
+func (w *State) manualRepairAdvice(m Member) string {
+	return "spec.repair.mode is Manual, so remove the member yourself, and the operator will add a replacement: " + w.removeCommand(m)
+}
+
+// removeCommand returns the command that removes m. It names the ID, so repeating it cannot remove a replacement.
+func (w *State) removeCommand(m Member) string {
+	return fmt.Sprintf("%s member remove %x", w.CtlCommand, m.ID)
+}
 
 func (w *State) repairGracePeriodForReason(reason string) time.Duration {
 	if reason == v1alpha1.ReasonNodeLost {

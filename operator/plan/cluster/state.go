@@ -25,6 +25,8 @@ type State struct {
 	TLS    TLSState
 	Auth   AuthState
 	Limits Limits
+	// CtlCommand is the command line that runs `metastore ctl` in a member, for advice in messages.
+	CtlCommand string
 	// IsReadOnly is true if the default keyspace is a replica, is about to become one, or is fenced. Its users
 	// cannot be changed then, and a compaction would be forwarded to the source.
 	IsReadOnly bool

@@ -95,7 +95,7 @@ func parseWorld(text string) (State, error) {
 		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, MembershipKnown: true,
 		Spec: Spec{Replicas: 3, VolumeSizeBytes: 10}, PodsByOrdinal: map[int]Pod{}, VolumesByOrdinal: map[int]Volume{},
 		ClusterID: ourCluster, StatusClusterID: ourCluster,
-		SurvivorsByOrdinal: map[int]SurvivorRaftState{}, NextRecoveryApprovalValue: "x/2",
+		SurvivorsByOrdinal: map[int]SurvivorRaftState{}, NextRecoveryApprovalValue: "x/2", CtlCommand: "metastore ctl",
 	}
 	for _, line := range strings.Split(text, "\n") {
 		if strings.HasPrefix(line, "#") {

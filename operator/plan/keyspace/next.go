@@ -98,8 +98,8 @@ func planActiveKeyspace(w *State) Decision {
 	case p == nil && w.SoftDeletedKeyspaceExists:
 		return Decision{
 			Action: CreateKeyspace, Reason: v1alpha1.ReasonKeyspaceSoftDeletedFound, EmitWarningEvent: true,
-			Message: fmt.Sprintf("Keyspace %[1]s starts empty; a deleted keyspace with this name can be recovered for up to a day: "+
-				"metastore keyspace undelete %[1]s --as NEW-NAME", w.Name),
+			Message: fmt.Sprintf("Keyspace %s starts empty; a deleted keyspace with this name can be recovered for up to a day: "+
+				"%s --as NEW-NAME", w.Name, w.UndeleteCommand),
 		}
 	case p == nil:
 		return Decision{

@@ -65,6 +65,8 @@ type State struct {
 	ObservedKeyspace *member.Keyspace
 	// SoftDeletedKeyspaceExists is true if the cluster has a soft-deleted keyspace with this name.
 	SoftDeletedKeyspaceExists bool
+	// UndeleteCommand is the command line that recovers the soft-deleted keyspace, for advice in messages.
+	UndeleteCommand string
 	// CABundleTooLarge is true if DesiredSettings omits some of the Secret's CAs, because the bundle exceeds
 	// the size limit.
 	CABundleTooLarge bool
