@@ -208,7 +208,6 @@ RELEASE_TESTS := ^TestRelease
 
 .PHONY: install-test-tools
 install-test-tools: packages kube-assets $(KUBECONFORM) $(PROMTOOL)
-	@hack/cluster/kubernetes/binaries.sh etcdctl
 
 .PHONY: test-release
 test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, fuzz-short, conformance, demo-migration, upgrade-test and test-kubeadm

@@ -13,6 +13,8 @@ here=$(dirname "$0")
 export KUBE_INSTANCE=${KUBE_INSTANCE:-kubeadm} NODES=3
 . "$here/../kubernetes/lib.sh"
 need_root
+# A second run would tear down the nodes of the first. The nodes do not inherit the lock.
+[ -n "${KUBEADM_LOCKED:-}" ] || KUBEADM_LOCKED=1 exec flock --close "/run/metastore-$KUBE_INSTANCE.lock" "$0" "$@"
 
 if [ -z "${KUBEADM_BIN:-}" ]; then
   version=1.34.3
@@ -192,7 +194,7 @@ finish() {
   [ ! -d "$STATE" ] || touch "$STATE/stop"
   wait
   if [ $status != 0 ] && (cd "$STATE" && tar -czf "$logs" log node?/log || [ $? = 1 ]); then echo "logs: $logs" >&2; fi
-  [ -n "${KEEP:-}" ] || "$KUBE_DIR/cluster.sh" down
+  [ "${KEEP:-}" = 1 ] || "$KUBE_DIR/cluster.sh" down
 }
 
 [ $# -gt 0 ] || set -- lifecycle conversion migration
