@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/corruption"
+	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -32,9 +34,22 @@ func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsivePeers cor
 	}
 	n.connectToStoredMembers()
 	for _, k := range n.readyKeyspaces() {
-		if err := n.newCorruptionCheck(k, unresponsivePeers).RunInitialCheck(ctx); err != nil {
+		if err := n.checkKeyspaceAtStartup(ctx, k, unresponsivePeers); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkKeyspaceAtStartup runs the initial corruption check on one keyspace. A corrupt block that keeps this member from
+// computing its hash is latent corruption.
+func (n *Node) checkKeyspaceAtStartup(ctx context.Context, k keyspaceView, unresponsivePeers corruption.UnresponsivePeers) error {
+	err := n.newCorruptionCheck(k, unresponsivePeers).RunInitialCheck(ctx)
+	if !errors.Is(err, engine.ErrCorrupt) {
+		return err
+	}
+	if n.othersHaveQuorum(ctx) {
+		return latentCorruptionExit(err)
 	}
 	return nil
 }
@@ -59,7 +74,7 @@ func (n *Node) runInitialCorruptCheckOnOtherGroups(ctx context.Context, unrespon
 		if k.Keyspace().Group() == state.FirstGroup {
 			continue
 		}
-		if err := n.newCorruptionCheck(k, unresponsivePeers).RunInitialCheck(ctx); err != nil {
+		if err := n.checkKeyspaceAtStartup(ctx, k, unresponsivePeers); err != nil {
 			return err
 		}
 	}

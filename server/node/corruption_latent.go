@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// Corruption is latent if only the scrub, a RocksDB compaction or a copy of the data has found it. The member still
-// applies entries and serves correct results, so it exits for its replacement only while the healthy voters form a
+// Corruption is latent if only the scrub, a RocksDB compaction, a hash or a copy of the data has found it. The member
+// still applies entries and serves correct results, so it exits for its replacement only while the healthy voters form a
 // quorum without it.
 //
 // A member stops reporting itself as healthy before it asks the others, so two corrupt members never rely on each

@@ -118,13 +118,7 @@ func TestLearnerDoesNotStopOnlyVoterWithCorruptDeletedRows(t *testing.T) {
 	if _, err := client.Compact(t.Context(), put(nil), clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
-	tables, _ := filepath.Glob(filepath.Join(voter.DataDir, "engine", "*", "*.sst")) // the pattern is valid
-	for _, table := range tables {
-		if info, err := os.Stat(table); err == nil && info.Size() > int64(len(old)) {
-			flipBit(t, table, 8*info.Size()/2)
-		}
-	}
-
+	corruptLargeTables(t, voter.DataDir, len(old))
 	if _, err := client.MemberAddAsLearner(t.Context(), config.URLStrings(learner.AdvertisePeerURLs)); err != nil {
 		t.Fatal(err)
 	}
@@ -136,4 +130,55 @@ func TestLearnerDoesNotStopOnlyVoterWithCorruptDeletedRows(t *testing.T) {
 	until(t, "the snapshot fails", func() bool { return n.latentCorruption.Load() != nil || n.firstGroupDriver.Err() != nil })
 	wantNeeded(t, n)
 	put(nil)
+}
+
+// corruptLargeTables flips a bit in the middle of each table file that is larger than minBytes.
+func corruptLargeTables(t *testing.T, dataDir string, minBytes int) {
+	tables, _ := filepath.Glob(filepath.Join(dataDir, "engine", "*", "*.sst")) // the pattern is valid
+	for _, table := range tables {
+		if info, err := os.Stat(table); err == nil && info.Size() > int64(minBytes) {
+			flipBit(t, table, 8*info.Size()/2)
+		}
+	}
+}
+
+func TestHashesOfCorruptHistoryDoNotStopANeededMember(t *testing.T) {
+	t.Parallel()
+	if !rocksdb.IsCompiledIn {
+		t.Skip("only RocksDB reads history from disk")
+	}
+	c := threeConfigs(t)[0]
+	c.StorageEngine = config.EngineRocksDB
+	c.InitialCluster = ""
+	if err := c.FeatureGates.Set("InitialCorruptCheck=true,CompactHashCheck=true"); err != nil {
+		t.Fatal(err)
+	}
+	n := startReady(t, c)[0]
+	client := clientOf(t, c.ListenClientURLs[0].Host)
+	old := make([]byte, 400<<10)
+	var rev int64
+	for range 7 {
+		_, _ = rand.Read(old) // never fails
+		r, err := client.Put(t.Context(), "k", string(old))
+		if err != nil {
+			t.Fatal(err)
+		}
+		rev = r.Header.Revision
+	}
+	if err := n.Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	corruptLargeTables(t, c.DataDir, len(old))
+
+	n = startReady(t, c)[0]
+	wantNeeded(t, n)
+	if _, err := client.HashKV(t.Context(), c.ListenClientURLs[0].Host, 0); err == nil {
+		t.Error("HashKV ignores the corrupt block")
+	}
+	if _, err := client.Compact(t.Context(), rev, clientv3.WithCompactPhysical()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := client.Put(t.Context(), "k", ""); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -6,8 +6,8 @@ import "errors"
 // data. This lets the caller stop the member, because failing only the one request is not enough. report may
 // be called repeatedly and concurrently.
 //
-// Defragment and the reads of a Snapshot call reportLatent instead. They process whole keyspaces, and thereby touch
-// blocks that nothing else needs, even those of deleted rows.
+// Defragment, ScanBounded and the reads of a Snapshot call reportLatent instead. They process whole keyspaces, and
+// thereby touch blocks that nothing else needs, even those of deleted rows.
 func WithCorruptionReporting(o Opener, report, reportLatent func(error)) Opener {
 	return corruptionReportingOpener{o, corruptionReporter{report}, corruptionReporter{reportLatent}}
 }
@@ -77,7 +77,7 @@ func (e *corruptionReportingEngine) Close() error { return e.engine.Close() }
 
 func (e *corruptionReportingEngine) ScanBounded(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) ([]byte, error) {
 	next, err := e.engine.ScanBounded(s, from, to, maxRows, fn)
-	return next, e.reporter.reportIfCorrupt(err)
+	return next, e.latentReporter.reportIfCorrupt(err)
 }
 
 // ScrubFile reports nothing: no result depends on the file yet, so the caller decides whether to stop the member.

@@ -78,7 +78,7 @@ func TestReportCorruption(t *testing.T) {
 		} {
 			reported, latent = 0, 0
 			want, wantLatent := c.want, 0
-			if strings.HasPrefix(name, "frozen") || name == "defragment" {
+			if strings.HasPrefix(name, "frozen") || name == "defragment" || name == "scan step" {
 				want, wantLatent = 0, c.want
 			}
 			if err := call(); !errors.Is(err, c.err) || reported != want || latent != wantLatent {

@@ -20,6 +20,8 @@ type physicalCompaction struct {
 	// if none is needed.
 	hasher   *kvHasher
 	hashScan *BackgroundScan
+	// isHashAbandoned belongs to hashScan until that is done.
+	isHashAbandoned bool
 	// resumeKey is the key at which the next CompactStep continues. Keys that are created before that
 	// position in the meantime can be skipped, because all their revisions are newer than compactRev.
 	resumeKey []byte
@@ -114,8 +116,18 @@ func (s *Store) startPhysicalCompaction(offload func(*BackgroundScan)) {
 	if !resumed && (s.hashesCompactions || s.RowBytes() <= maxAlwaysHashedBytes) {
 		w.hasher = &kvHasher{store: s, compactRev: s.finishedCompactRev.Load()}
 		w.hasher.startAtRevision(w.compactRev)
-		w.hashScan = NewBackgroundScan(w.hasher.hashRows, offload)
+		w.hashScan = NewBackgroundScan(w.hashStep, offload)
 	}
+}
+
+// hashStep abandons the hash at a corrupt block, which the engine has reported. The compaction itself reads no rows.
+func (w *physicalCompaction) hashStep(maxRows int) (done bool, err error) {
+	done, err = w.hasher.hashRows(maxRows)
+	if errors.Is(err, engine.ErrCorrupt) {
+		w.isHashAbandoned = true
+		return true, nil
+	}
+	return done, err
 }
 
 // pollCompactionHash reports whether the hash that is computed before a compaction is ready, and if so
@@ -128,9 +140,11 @@ func (s *Store) pollCompactionHash(maxRows int) (done bool, err error) {
 	if done, err = w.hashScan.PollDone(maxRows); err != nil || !done {
 		return false, err
 	}
-	s.mu.Lock()
-	s.hashes.beforeCompaction.add(w.hasher.result())
-	s.mu.Unlock()
+	if !w.isHashAbandoned {
+		s.mu.Lock()
+		s.hashes.beforeCompaction.add(w.hasher.result())
+		s.mu.Unlock()
+	}
 	w.hasher, w.hashScan = nil, nil
 	return true, nil
 }
