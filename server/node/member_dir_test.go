@@ -21,8 +21,7 @@ import (
 
 // etcdScript is a fixture for running shell commands on a data directory, as a script written for etcd would.
 // The directory "the data" belongs to a stopped member that was restored from a snapshot and has the key
-// "old". The directory "spare" is a second restore of the same snapshot, with the same cluster and member
-// IDs.
+// "old". The directory "spare" is a second restore of the same snapshot, with the same member ID.
 type etcdScript struct {
 	*testing.T
 	root    string

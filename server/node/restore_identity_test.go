@@ -24,6 +24,7 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 	}
 	clusterID := func(t *testing.T, engine string, o storage.RestoreOptions) string {
 		c := memoryConfig(t)
+		c.InitialCluster = c.Name + "=" + c.AdvertisePeerURLs[0].String() + ",other=http://other.test:2380"
 		c.StorageEngine, o.HashCheck = engine, etcdsnap.HashIfPresent
 		if err := storage.Restore(t.Context(), c, o); err != nil {
 			t.Fatal(err)
@@ -64,6 +65,25 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 			t.Errorf("the same data gives another cluster ID, %s", id)
 		}
 	})
+}
+
+func TestEachRestoreOfASingleMemberIsANewCluster(t *testing.T) {
+	t.Parallel()
+	var ids [2]string
+	for i := range ids {
+		c := memoryConfig(t)
+		if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: emptySnapshot(t)}); err != nil {
+			t.Fatal(err)
+		}
+		m, err := datadir.ReadMetadata(disk.OS(), c.DataDir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ids[i] = m.ClusterID
+	}
+	if ids[0] == ids[1] {
+		t.Errorf("both clusters have the ID %s, so the first one's peers could overwrite the second", ids[0])
+	}
 }
 
 // If the first member of a restored cluster loses its data, it derives a different cluster ID from its flags

@@ -107,8 +107,9 @@ func (n *Node) stopIfOldCluster(ctx context.Context, dialer peer.Dialer, r peer.
 		n.stopIfPeerUnknown(r.From)
 	} else if info.Responder != nil && info.Responder.IsLeader {
 		n.firstGroupDriver.Fail(exit.Errorf(exit.WrongDataDir, "the data directory %s was restored as a single-member cluster, but %s is "+
-			"a member of cluster %s, which is still serving with its leader at %s; to serve the restored data, stop all other members; "+
-			"to return to that cluster, %s", n.cfg.DataDir, n.cfg.Name, info.ClusterID, strings.Join(r.PeerURLs, ","), discovery.RejoinAdvice))
+			"a member of cluster %s, which is still serving with its leader at %s; to serve the restored data, stop all other members, "+
+			"or start only this one, once, with --force-new-cluster; to discard this data and all writes to it since the restore, %s",
+			n.cfg.DataDir, n.cfg.Name, info.ClusterID, strings.Join(r.PeerURLs, ","), discovery.RejoinAdvice))
 	}
 }
 

@@ -86,6 +86,7 @@ func rejectSecondDefaultDir(f disk.FS, dir, etcdDir, walDir string) error {
 	if !isRestored {
 		return nil
 	}
-	return exit.Errorf(exit.WrongDataDir, "--data-dir is not set, and both %s and %s have data, as after a restore; "+
-		"move one away, or choose with --data-dir=%s or --data-dir=%s", etcdDir, dir, shellQuotePath(etcdDir), shellQuotePath(dir))
+	return exit.Errorf(exit.WrongDataDir, "--data-dir is not set, and both %s and %s have data; "+
+		"move one away, or set --data-dir=%s to keep the earlier default, or --data-dir=%s if etcdutl has just restored it",
+		etcdDir, dir, shellQuotePath(dir), shellQuotePath(etcdDir))
 }

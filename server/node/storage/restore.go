@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"strconv"
 
 	"metastore.io/metastore/server/node/config"
@@ -157,8 +158,15 @@ func (s *Storage) importSnapshot(
 	if err := s.importKeyspaces(ctx, e, o, rev, &digest); err != nil {
 		return 0, err
 	}
-	clusterID := id.ClusterID
-	if !o.continuesCluster {
+	var clusterID uint64
+	switch {
+	case o.continuesCluster:
+		clusterID = id.ClusterID
+	case len(id.InitialMembers) == 1:
+		// No other member has to compute this ID. It must differ from that of an earlier restore of the same file,
+		// whose later members would otherwise overwrite this one's data.
+		clusterID = id.RestoredClusterID(rand.Uint64())
+	default:
 		clusterID = id.RestoredClusterID(uint64(digest))
 	}
 	return clusterID, state.BootstrapEngine(e, state.FirstGroup, rev, clusterID, id.InitialMembers)

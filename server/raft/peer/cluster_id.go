@@ -6,7 +6,8 @@ package peer
 //	| members and token (32 bits) | the same, XOR the digest (32 bits) |
 //
 // Members that were restored from different data therefore reject each other. A member with an empty data
-// directory knows only its flags, but still recognizes the cluster that they describe.
+// directory knows only its flags, but still recognizes the cluster that they describe. A member that is restored
+// alone uses a random digest.
 const clusterIDDigestBits = 32
 
 // RestoredClusterID returns the ID of a cluster that was restored from a backup. bootstrapID is the ID that a
