@@ -334,6 +334,9 @@ func readMember(n *Node) (content, error) {
 		found, err = contentOf(n.firstGroupDriver.Machine())
 	}
 	if err != nil {
+		if recorded := n.dataDir.RequireNoLatentCorruption(); recorded != nil {
+			return nil, recorded // A hash has found the corruption, which does not stop the only member.
+		}
 		if err := <-failed; !errors.Is(err, context.DeadlineExceeded) {
 			return nil, err // Return the error that stopped the member, instead of the read error.
 		}
