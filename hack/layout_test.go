@@ -42,11 +42,20 @@ var layers = [][][]string{
 	{{"hack"}},
 }
 
+// rpcLayers orders the main packages of server/rpc in the same way. None of them can import server/rpc itself.
+var rpcLayers = [][]string{
+	{"server/rpc/dispatch", "server/rpc/limits", "server/rpc/service"},
+	{"server/rpc/authz", "server/rpc/recorder"},
+	{"server/rpc/call"},
+	{"server/rpc/policy"},
+}
+
 // restricted lists packages that only the given directories may import. Tests are exempt.
 var restricted = map[string][]string{
 	messages:                         {"server", "operator/member", "hack"},
 	"server/raft/driver":             {"server/raft/driver", "server/node", "server/test"},
-	"server/store/engine/memory":     {"server/node", "server/tools/check", "server/test"},
+	"server/store/engine/memory":     {"server/node", "server/tools/check", "server/test", "server/store/state/statetest"},
+	"server/store/state/statetest":   {},
 	"server/store/engine/rocksdb":    {"server/node", "server/tools/check", "server/cmd", "server/test"},
 	"server/store/engine/enginetest": {"server/test"},
 	"operator/member/membertest":     {},
@@ -118,7 +127,7 @@ func layerViolation(l importLine, target string) string {
 			return fmt.Sprintf("only %v may import it", allowed)
 		}
 	}
-	for _, rows := range layers {
+	for _, rows := range slices.Concat([][][]string{rpcLayers}, layers) {
 		from, fromLayer := findLayer(rows, l.dir)
 		to, toLayer := findLayer(rows, target)
 		if from < 0 || to < 0 {
@@ -262,6 +271,9 @@ func TestCheckerFindsViolations(t *testing.T) {
 		{"server/store/engine", own("server/raft/wal"), false, true},
 		{"server/store/engine/memory", own("server/store/engine"), false, false},
 		{"server/rpc", own("server/raft/raftgroup"), false, false},
+		{"server/rpc/dispatch", own("server/rpc/service"), false, true},
+		{"server/rpc/service", own("server/rpc/limits"), false, true},
+		{"server/rpc/service", own("server/rpc/call"), false, false},
 		{"server/rpc", own("server/raft/driver"), false, true},
 		{"server/node", own("server/store/engine/rocksdb"), false, false},
 		{"server/node", own("server/test/sim"), false, true},

@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/node/corruption"
 	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/raftgroup"
-	"metastore.io/metastore/server/rpc"
+	"metastore.io/metastore/server/rpc/service"
 	"metastore.io/metastore/server/store/copyspace"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
@@ -22,7 +22,7 @@ type keyspaceRegistry struct {
 	*driver.Catalog
 }
 
-func (k keyspaceRegistry) BackendFor(s *state.Keyspace) rpc.Backend {
+func (k keyspaceRegistry) BackendFor(s *state.Keyspace) service.Backend {
 	return k.Groups.KeyspaceHandle(s)
 }
 

@@ -9,6 +9,7 @@ import (
 	"metastore.io/metastore/server/node/listen"
 	"metastore.io/metastore/server/raft/peer"
 	"metastore.io/metastore/server/rpc"
+	"metastore.io/metastore/server/rpc/authz"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/store/auth"
 )
@@ -85,12 +86,12 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 // As in etcd, it is gRPC's default.
 const defaultKeepAliveMinTime = 5 * time.Minute
 
-func (n *Node) authOptions() (rpc.AuthOptions, error) {
+func (n *Node) authOptions() (authz.Options, error) {
 	scheme, err := auth.ParseTokenScheme(n.cfg.AuthToken)
 	if err != nil {
-		return rpc.AuthOptions{}, fmt.Errorf("--auth-token: %w", err)
+		return authz.Options{}, fmt.Errorf("--auth-token: %w", err)
 	}
-	return rpc.AuthOptions{
+	return authz.Options{
 		TokenScheme: scheme, BcryptCost: int(min(n.cfg.BcryptCost, bcryptCostCap)), ClientCertAuth: n.cfg.ClientTLS.ClientCertAuth,
 	}, nil
 }

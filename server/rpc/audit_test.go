@@ -19,11 +19,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -34,9 +32,13 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"metastore.io/metastore/server/rpc/audit"
+	"metastore.io/metastore/server/rpc/authz"
+	"metastore.io/metastore/server/rpc/call"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/policy"
+	"metastore.io/metastore/server/rpc/recorder"
 	"metastore.io/metastore/server/store/watch"
 )
 
@@ -92,9 +94,9 @@ func TestEveryMethodIsAuditedAtItsLevel(t *testing.T) {
 			metastorepb.Fences_Update_FullMethodName: &metastorepb.FenceUpdateRequest{Add: 1},
 		}
 		var want []string
-		for method, p := range policyByMethod {
+		for method, p := range policy.ByMethod {
 			_ = callMethod(ctx, conn, method, cmp.Or[proto.Message](changes[method], &emptypb.Empty{}))
-			if p.audit.level <= level {
+			if p.Audit.Level <= level {
 				want = append(want, path.Base(method)+" / [] PermissionDenied")
 			}
 		}
@@ -176,14 +178,16 @@ func fillMessage(m protoreflect.Message, depth int) {
 func TestAuditLogOmitsNoWrittenKey(t *testing.T) {
 	l, entries := openAuditLog(t, "writes", "")
 	s, request := must[*Server](t)(New(newMember(t, watch.Options{}), Options{AuditLog: l})), &pb.TxnRequest{}
-	key := bytes.Repeat([]byte("k"), maxAuditedKeyBytes)
+	key := bytes.Repeat([]byte("k"), 1024)
 	for range 60 {
 		request.Success = append(request.Success,
 			&pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}},
 			&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}})
 	}
-	method := &registeredMethod{methodPolicy: *policyByMethod[pb.KV_Txn_FullMethodName], fullName: pb.KV_Txn_FullMethodName}
-	s.observeRequest(finishedRequest{ctx: t.Context(), metadata: &callMetadata{method: method}, request: request})
+	method := &call.Method{Row: *policy.ByMethod[pb.KV_Txn_FullMethodName], FullName: pb.KV_Txn_FullMethodName}
+	s.services.Recorder.Record(recorder.Request{
+		Ctx: t.Context(), Users: s.defaultKeyspace.authorizer, Metadata: &call.Metadata{Method: method}, Request: request,
+	})
 	deletes, omitted := 0, 0
 	for _, e := range entries() {
 		omitted += e.OmittedKeys
@@ -199,21 +203,23 @@ func TestLogsOfEveryRequestAreBoundedAndHaveNoSecrets(t *testing.T) {
 	l, entries := openAuditLog(t, "all", "")
 	o := Options{AuditLog: l, Logger: slog.New(slog.NewJSONHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	s := must[*Server](t)(New(newMember(t, watch.Options{}), o))
-	for method, p := range policyByMethod {
+	for method, p := range policy.ByMethod {
 		name := protoreflect.FullName(strings.ReplaceAll(method[1:], "/", "."))
 		d := must[protoreflect.Descriptor](t)(protoregistry.GlobalFiles.FindDescriptorByName(name))
 		input := d.(protoreflect.MethodDescriptor).Input().FullName()
 		request := must[protoreflect.MessageType](t)(protoregistry.GlobalTypes.FindMessageByName(input)).New()
 		fillMessage(request, 0)
 		for _, err := range []error{nil, errors.New("cannot parse secret")} {
-			h := &callMetadata{method: &registeredMethod{methodPolicy: *p, fullName: method}}
-			s.observeRequest(finishedRequest{ctx: t.Context(), metadata: h, request: request.Interface(), err: err})
+			h := &call.Metadata{Method: &call.Method{Row: *p, FullName: method}}
+			s.services.Recorder.Record(recorder.Request{
+				Ctx: t.Context(), Users: s.defaultKeyspace.authorizer, Metadata: h, Request: request.Interface(), Err: err,
+			})
 		}
 	}
 	all := entries()
 	got := slices.DeleteFunc(slices.Clone(all), func(e audit.Entry) bool { return e.Continued })
-	if len(got) != 2*len(policyByMethod) || len(got) == len(all) {
-		t.Errorf("%d entries for %d methods, or none that continues on another line", len(got), len(policyByMethod))
+	if len(got) != 2*len(policy.ByMethod) || len(got) == len(all) {
+		t.Errorf("%d entries for %d methods, or none that continues on another line", len(got), len(policy.ByMethod))
 	}
 	for line := range strings.Lines(log.String()) {
 		if len(line) > 64<<10 || strings.Contains(line, "secret") {
@@ -227,7 +233,7 @@ func TestSecurityChangesAndExemptions(t *testing.T) {
 	l, entries := openAuditLog(t, "writes", "root,b/root")
 	b := newMember(t, watch.Options{})
 	s := serve(t, Options{
-		AuditLog: l, Logger: slog.New(slog.NewTextHandler(&log, nil)), Auth: AuthOptions{BcryptCost: 4},
+		AuditLog: l, Logger: slog.New(slog.NewTextHandler(&log, nil)), Auth: authz.Options{BcryptCost: 4},
 		Keyspaces: oneKeyspace{b: b}, KeyspaceDomains: []string{"stores.test"}, SlowRequestThreshold: time.Hour,
 	}, watch.Options{})
 	login := func(conn *grpc.ClientConn) context.Context {
@@ -258,32 +264,6 @@ func TestSecurityChangesAndExemptions(t *testing.T) {
 			t.Errorf("%q is missing in %s", want, &log)
 		}
 	}
-}
-
-func TestFailedLoginsDoNotFloodTheLog(t *testing.T) {
-	var log bytes.Buffer
-	warnings := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	s := must[*Server](t)(New(newMember(t, watch.Options{}), Options{Logger: warnings}))
-	synctest.Test(t, func(t *testing.T) {
-		login := policyByMethod[pb.Auth_Authenticate_FullMethodName]
-		h := &callMetadata{method: &registeredMethod{methodPolicy: *login}}
-		fail := func() {
-			s.observeRequest(finishedRequest{
-				ctx: t.Context(), metadata: h, request: &pb.AuthenticateRequest{Name: "mallory"},
-				err: rpctypes.ErrGRPCAuthFailed, took: time.Minute,
-			})
-		}
-		for range failedLoginBurst + 100 {
-			fail()
-		}
-		time.Sleep(failedLoginInterval)
-		fail()
-		text := log.String()
-		if strings.Count(text, "\n") != failedLoginBurst+1 || !strings.HasSuffix(text, "suppressed=100\n") ||
-			!strings.Contains(text, `msg="invalid authentication was requested" user=mallory`) {
-			t.Errorf("the log is %s", text)
-		}
-	})
 }
 
 func TestGatewayRequestsAreAuditedAsTheHTTPClient(t *testing.T) {

@@ -13,9 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/hack/test/freeport"
-	"metastore.io/metastore/server/store/watch"
-
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -28,6 +25,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/server/rpc/authz"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // authTarget is one of the two servers under comparison, with the tokens that it has issued.
@@ -97,7 +98,7 @@ func TestSoakSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 32, 5000) }
 func testSameAuthAsEtcd(t *testing.T, seed int64, steps int) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the timeout is long because the race detector is slow
 	defer cancel()
-	s := serve(t, Options{Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}, watch.Options{})
+	s := serve(t, Options{Auth: authz.Options{BcryptCost: bcrypt.MinCost}}, watch.Options{})
 	d := &authComparison{
 		t: t, rng: rand.New(rand.NewSource(seed)), ctx: ctx, texts: map[string]int{}, ends: map[string][]byte{},
 		etcd: authTarget{startEtcd(t), map[string]string{}}, mine: authTarget{dial(t, s.addr), map[string]string{}},
@@ -152,8 +153,8 @@ func (d *authComparison) bounds() (key, end []byte) {
 
 func (d *authComparison) leaseID() int64 { return int64(d.rng.Intn(4) + 1) }
 
-// call sends the same request to both servers as the given user, and compares the responses.
-func call[Q, R proto.Message](d *authComparison, as string, method string, r Q, clean func(R)) (etcd, mine R) {
+// callBoth sends the same request to both servers as the given user, and compares the responses.
+func callBoth[Q, R proto.Message](d *authComparison, as string, method string, r Q, clean func(R)) (etcd, mine R) {
 	d.t.Helper()
 	var answers [2]R
 	var errs [2]error
@@ -220,19 +221,19 @@ func cleanHeader(m proto.Message) {
 // populate makes sure that root exists and is an administrator, and that a user has some permissions.
 func (d *authComparison) populate() {
 	d.t.Helper()
-	call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName,
+	callBoth[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName,
 		&pb.AuthUserAddRequest{Name: "root", Password: "root"}, nil)
-	call[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, "root", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
-	call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root", pb.Auth_UserGrantRole_FullMethodName,
+	callBoth[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, "root", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
+	callBoth[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root", pb.Auth_UserGrantRole_FullMethodName,
 		&pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}, nil)
-	call[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, "root", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
+	callBoth[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, "root", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
 	d.authenticate("root", "root")
 	for _, u := range []string{"u1", "u2"} {
-		call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName,
+		callBoth[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, "root", pb.Auth_UserAdd_FullMethodName,
 			&pb.AuthUserAddRequest{Name: u, Password: u}, nil)
-		call[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, "root", pb.Auth_RoleAdd_FullMethodName,
+		callBoth[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, "root", pb.Auth_RoleAdd_FullMethodName,
 			&pb.AuthRoleAddRequest{Name: "r1"}, nil)
-		call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root",
+		callBoth[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, "root",
 			pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: u, Role: "r1"}, nil)
 		d.authenticate(u, u)
 	}
@@ -242,7 +243,7 @@ func (d *authComparison) authenticate(user, password string) {
 	d.t.Helper()
 	r := &pb.AuthenticateRequest{Name: user, Password: password}
 	var tokens []string
-	etcd, mine := call(d, "", pb.Auth_Authenticate_FullMethodName, r, func(r *pb.AuthenticateResponse) {
+	etcd, mine := callBoth(d, "", pb.Auth_Authenticate_FullMethodName, r, func(r *pb.AuthenticateResponse) {
 		tokens = append(tokens, r.Token)
 		r.Token = ""
 	})
@@ -286,10 +287,10 @@ func (d *authComparison) manage(as string) {
 		if d.chance(20) {
 			r.Options = &authpb.UserAddOptions{NoPassword: d.chance(50)}
 		}
-		call[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, as, pb.Auth_UserAdd_FullMethodName, r, nil)
+		callBoth[*pb.AuthUserAddRequest, *pb.AuthUserAddResponse](d, as, pb.Auth_UserAdd_FullMethodName, r, nil)
 	case 2:
 		if user != "root" || d.chance(20) {
-			call[*pb.AuthUserDeleteRequest, *pb.AuthUserDeleteResponse](d, as, pb.Auth_UserDelete_FullMethodName,
+			callBoth[*pb.AuthUserDeleteRequest, *pb.AuthUserDeleteResponse](d, as, pb.Auth_UserDelete_FullMethodName,
 				&pb.AuthUserDeleteRequest{Name: user}, nil)
 		}
 	case 3:
@@ -297,22 +298,22 @@ func (d *authComparison) manage(as string) {
 		if user != "root" && d.chance(20) {
 			r.Password, r.HashedPassword = "", d.pick("", "*", "aGFzaA==")
 		}
-		call[*pb.AuthUserChangePasswordRequest, *pb.AuthUserChangePasswordResponse](d, as,
+		callBoth[*pb.AuthUserChangePasswordRequest, *pb.AuthUserChangePasswordResponse](d, as,
 			pb.Auth_UserChangePassword_FullMethodName, r, nil)
 	case 4, 5:
 		if role == "root" && user != "root" && d.chance(80) {
 			role = "r1"
 		}
-		call[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, as, pb.Auth_UserGrantRole_FullMethodName,
+		callBoth[*pb.AuthUserGrantRoleRequest, *pb.AuthUserGrantRoleResponse](d, as, pb.Auth_UserGrantRole_FullMethodName,
 			&pb.AuthUserGrantRoleRequest{User: user, Role: role}, nil)
 	case 6:
-		call[*pb.AuthUserRevokeRoleRequest, *pb.AuthUserRevokeRoleResponse](d, as,
+		callBoth[*pb.AuthUserRevokeRoleRequest, *pb.AuthUserRevokeRoleResponse](d, as,
 			pb.Auth_UserRevokeRole_FullMethodName, &pb.AuthUserRevokeRoleRequest{Name: user, Role: role}, nil)
 	case 7, 8:
-		call[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, as, pb.Auth_RoleAdd_FullMethodName,
+		callBoth[*pb.AuthRoleAddRequest, *pb.AuthRoleAddResponse](d, as, pb.Auth_RoleAdd_FullMethodName,
 			&pb.AuthRoleAddRequest{Name: role}, nil)
 	case 9:
-		call[*pb.AuthRoleDeleteRequest, *pb.AuthRoleDeleteResponse](d, as, pb.Auth_RoleDelete_FullMethodName,
+		callBoth[*pb.AuthRoleDeleteRequest, *pb.AuthRoleDeleteResponse](d, as, pb.Auth_RoleDelete_FullMethodName,
 			&pb.AuthRoleDeleteRequest{Role: role}, nil)
 	case 10, 11:
 		r := &pb.AuthRoleGrantPermissionRequest{Name: role}
@@ -326,18 +327,18 @@ func (d *authComparison) manage(as string) {
 			}
 			d.ends[string(r.Perm.Key)] = r.Perm.RangeEnd
 		}
-		call[*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleGrantPermissionResponse](d, as,
+		callBoth[*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleGrantPermissionResponse](d, as,
 			pb.Auth_RoleGrantPermission_FullMethodName, r, nil)
 	case 12:
 		key, end := d.bounds()
 		r := &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}
-		call[*pb.AuthRoleRevokePermissionRequest, *pb.AuthRoleRevokePermissionResponse](d, as,
+		callBoth[*pb.AuthRoleRevokePermissionRequest, *pb.AuthRoleRevokePermissionResponse](d, as,
 			pb.Auth_RoleRevokePermission_FullMethodName, r, nil)
 	case 13:
 		if d.chance(50) {
-			call[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, as, pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
+			callBoth[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, as, pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
 		} else if d.chance(50) {
-			call[*pb.AuthDisableRequest, *pb.AuthDisableResponse](d, as, pb.Auth_AuthDisable_FullMethodName, &pb.AuthDisableRequest{}, nil)
+			callBoth[*pb.AuthDisableRequest, *pb.AuthDisableResponse](d, as, pb.Auth_AuthDisable_FullMethodName, &pb.AuthDisableRequest{}, nil)
 		}
 	}
 }
@@ -346,17 +347,17 @@ func (d *authComparison) ask(as string) {
 	d.t.Helper()
 	switch d.rng.Intn(5) {
 	case 0:
-		call[*pb.AuthStatusRequest, *pb.AuthStatusResponse](d, as, pb.Auth_AuthStatus_FullMethodName, &pb.AuthStatusRequest{}, nil)
+		callBoth[*pb.AuthStatusRequest, *pb.AuthStatusResponse](d, as, pb.Auth_AuthStatus_FullMethodName, &pb.AuthStatusRequest{}, nil)
 	case 1:
-		call[*pb.AuthUserGetRequest, *pb.AuthUserGetResponse](d, as, pb.Auth_UserGet_FullMethodName,
+		callBoth[*pb.AuthUserGetRequest, *pb.AuthUserGetResponse](d, as, pb.Auth_UserGet_FullMethodName,
 			&pb.AuthUserGetRequest{Name: d.user()}, nil)
 	case 2:
-		call[*pb.AuthUserListRequest, *pb.AuthUserListResponse](d, as, pb.Auth_UserList_FullMethodName, &pb.AuthUserListRequest{}, nil)
+		callBoth[*pb.AuthUserListRequest, *pb.AuthUserListResponse](d, as, pb.Auth_UserList_FullMethodName, &pb.AuthUserListRequest{}, nil)
 	case 3:
-		call[*pb.AuthRoleGetRequest, *pb.AuthRoleGetResponse](d, as, pb.Auth_RoleGet_FullMethodName,
+		callBoth[*pb.AuthRoleGetRequest, *pb.AuthRoleGetResponse](d, as, pb.Auth_RoleGet_FullMethodName,
 			&pb.AuthRoleGetRequest{Role: d.role()}, nil)
 	case 4:
-		call[*pb.AuthRoleListRequest, *pb.AuthRoleListResponse](d, as, pb.Auth_RoleList_FullMethodName, &pb.AuthRoleListRequest{}, nil)
+		callBoth[*pb.AuthRoleListRequest, *pb.AuthRoleListResponse](d, as, pb.Auth_RoleList_FullMethodName, &pb.AuthRoleListRequest{}, nil)
 	}
 }
 
@@ -368,7 +369,7 @@ func (d *authComparison) put() *pb.PutRequest {
 	return r
 }
 
-func (d *authComparison) txn(depth int, readOnly bool) *pb.TxnRequest {
+func (d *authComparison) txn(depth int, ReadOnly bool) *pb.TxnRequest {
 	t := &pb.TxnRequest{}
 	if d.chance(60) {
 		key, end := d.bounds()
@@ -378,15 +379,15 @@ func (d *authComparison) txn(depth int, readOnly bool) *pb.TxnRequest {
 	for _, ops := range []*[]*pb.RequestOp{&t.Success, &t.Failure} {
 		key, end := d.bounds()
 		switch n := d.rng.Intn(10); {
-		case readOnly && n < 7 || n < 3:
+		case ReadOnly && n < 7 || n < 3:
 			*ops = append(*ops, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, RangeEnd: end}}})
-		case n < 6 && !readOnly:
+		case n < 6 && !ReadOnly:
 			*ops = append(*ops, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: d.put()}})
-		case n < 8 && !readOnly:
+		case n < 8 && !ReadOnly:
 			*ops = append(*ops, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{
 				RequestDeleteRange: &pb.DeleteRangeRequest{Key: key, RangeEnd: end, PrevKv: d.chance(40)}}})
 		case depth > 0:
-			*ops = append(*ops, &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: d.txn(depth-1, readOnly)}})
+			*ops = append(*ops, &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: d.txn(depth-1, ReadOnly)}})
 		}
 	}
 	return t
@@ -397,22 +398,22 @@ func (d *authComparison) keys(as string) {
 	key, end := d.bounds()
 	switch d.rng.Intn(9) {
 	case 0, 1:
-		call[*pb.PutRequest, *pb.PutResponse](d, as, pb.KV_Put_FullMethodName, d.put(), nil)
+		callBoth[*pb.PutRequest, *pb.PutResponse](d, as, pb.KV_Put_FullMethodName, d.put(), nil)
 	case 2, 3:
 		r := &pb.RangeRequest{Key: key, RangeEnd: end, Serializable: d.chance(20)}
-		call[*pb.RangeRequest, *pb.RangeResponse](d, as, pb.KV_Range_FullMethodName, r, nil)
+		callBoth[*pb.RangeRequest, *pb.RangeResponse](d, as, pb.KV_Range_FullMethodName, r, nil)
 	case 4:
 		r := &pb.RangeRequest{Key: key, RangeEnd: end}
-		call(d, as, pb.KV_RangeStream_FullMethodName, r, func(r *pb.RangeStreamResponse) { cleanHeader(r.RangeResponse) })
+		callBoth(d, as, pb.KV_RangeStream_FullMethodName, r, func(r *pb.RangeStreamResponse) { cleanHeader(r.RangeResponse) })
 	case 5:
 		r := &pb.DeleteRangeRequest{Key: key, RangeEnd: end, PrevKv: d.chance(40)}
-		call[*pb.DeleteRangeRequest, *pb.DeleteRangeResponse](d, as, pb.KV_DeleteRange_FullMethodName, r, nil)
+		callBoth[*pb.DeleteRangeRequest, *pb.DeleteRangeResponse](d, as, pb.KV_DeleteRange_FullMethodName, r, nil)
 	case 6, 7:
-		call(d, as, pb.KV_Txn_FullMethodName, d.txn(2, d.chance(30)), cleanTxn)
+		callBoth(d, as, pb.KV_Txn_FullMethodName, d.txn(2, d.chance(30)), cleanTxn)
 	case 8:
 		create := &pb.WatchCreateRequest{Key: key, RangeEnd: end}
 		r := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}
-		call(d, as, pb.Watch_Watch_FullMethodName, r, func(r *pb.WatchResponse) {
+		callBoth(d, as, pb.Watch_Watch_FullMethodName, r, func(r *pb.WatchResponse) {
 			if r.Canceled {
 				d.texts[r.CancelReason]++
 			}
@@ -443,22 +444,22 @@ func (d *authComparison) leases(as string) {
 	id := d.leaseID()
 	switch d.rng.Intn(6) {
 	case 0, 1:
-		call[*pb.LeaseGrantRequest, *pb.LeaseGrantResponse](d, as, pb.Lease_LeaseGrant_FullMethodName,
+		callBoth[*pb.LeaseGrantRequest, *pb.LeaseGrantResponse](d, as, pb.Lease_LeaseGrant_FullMethodName,
 			&pb.LeaseGrantRequest{ID: id, TTL: 1000}, nil)
 	case 2:
-		call[*pb.LeaseRevokeRequest, *pb.LeaseRevokeResponse](d, as, pb.Lease_LeaseRevoke_FullMethodName,
+		callBoth[*pb.LeaseRevokeRequest, *pb.LeaseRevokeResponse](d, as, pb.Lease_LeaseRevoke_FullMethodName,
 			&pb.LeaseRevokeRequest{ID: id}, nil)
 	case 3:
-		call[*pb.LeaseKeepAliveRequest, *pb.LeaseKeepAliveResponse](d, as, pb.Lease_LeaseKeepAlive_FullMethodName,
+		callBoth[*pb.LeaseKeepAliveRequest, *pb.LeaseKeepAliveResponse](d, as, pb.Lease_LeaseKeepAlive_FullMethodName,
 			&pb.LeaseKeepAliveRequest{ID: id}, nil)
 	case 4:
 		r := &pb.LeaseTimeToLiveRequest{ID: id, Keys: d.chance(70)}
-		call(d, as, pb.Lease_LeaseTimeToLive_FullMethodName, r, func(r *pb.LeaseTimeToLiveResponse) {
+		callBoth(d, as, pb.Lease_LeaseTimeToLive_FullMethodName, r, func(r *pb.LeaseTimeToLiveResponse) {
 			r.TTL = min(r.TTL, 0)
 			slices.SortFunc(r.Keys, slices.Compare)
 		})
 	case 5:
-		call(d, as, pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{}, func(r *pb.LeaseLeasesResponse) {
+		callBoth(d, as, pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{}, func(r *pb.LeaseLeasesResponse) {
 			slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 		})
 	}
@@ -470,23 +471,23 @@ func (d *authComparison) maintain(as string) {
 	d.t.Helper()
 	switch d.rng.Intn(8) {
 	case 0:
-		call(d, as, pb.Maintenance_Status_FullMethodName, &pb.StatusRequest{}, func(r *pb.StatusResponse) { proto.Reset(r) })
+		callBoth(d, as, pb.Maintenance_Status_FullMethodName, &pb.StatusRequest{}, func(r *pb.StatusResponse) { proto.Reset(r) })
 	case 1:
-		call[*pb.AlarmRequest, *pb.AlarmResponse](d, as, pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{}, nil)
+		callBoth[*pb.AlarmRequest, *pb.AlarmResponse](d, as, pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{}, nil)
 	case 2:
 		r := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_NOSPACE}
-		call[*pb.AlarmRequest, *pb.AlarmResponse](d, as, pb.Maintenance_Alarm_FullMethodName, r, nil)
+		callBoth[*pb.AlarmRequest, *pb.AlarmResponse](d, as, pb.Maintenance_Alarm_FullMethodName, r, nil)
 	case 3:
-		call(d, as, pb.Maintenance_Hash_FullMethodName, &pb.HashRequest{}, func(r *pb.HashResponse) { proto.Reset(r) })
+		callBoth(d, as, pb.Maintenance_Hash_FullMethodName, &pb.HashRequest{}, func(r *pb.HashResponse) { proto.Reset(r) })
 	case 4:
-		call(d, as, pb.Maintenance_HashKV_FullMethodName, &pb.HashKVRequest{}, func(r *pb.HashKVResponse) { proto.Reset(r) })
+		callBoth(d, as, pb.Maintenance_HashKV_FullMethodName, &pb.HashKVRequest{}, func(r *pb.HashKVResponse) { proto.Reset(r) })
 	case 5:
-		call[*pb.MemberRemoveRequest, *pb.MemberRemoveResponse](d, as, pb.Cluster_MemberRemove_FullMethodName,
+		callBoth[*pb.MemberRemoveRequest, *pb.MemberRemoveResponse](d, as, pb.Cluster_MemberRemove_FullMethodName,
 			&pb.MemberRemoveRequest{ID: 7}, nil)
 	case 6:
-		call(d, as, pb.Cluster_MemberList_FullMethodName, &pb.MemberListRequest{}, func(r *pb.MemberListResponse) { proto.Reset(r) })
+		callBoth(d, as, pb.Cluster_MemberList_FullMethodName, &pb.MemberListRequest{}, func(r *pb.MemberListResponse) { proto.Reset(r) })
 	case 7:
-		call[*pb.CompactionRequest, *pb.CompactionResponse](d, as, pb.KV_Compact_FullMethodName,
+		callBoth[*pb.CompactionRequest, *pb.CompactionResponse](d, as, pb.KV_Compact_FullMethodName,
 			&pb.CompactionRequest{Revision: 1 << 40}, nil)
 	}
 }

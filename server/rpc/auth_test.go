@@ -13,15 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/raftgroup"
-	"metastore.io/metastore/server/rpc/access"
-	"metastore.io/metastore/server/rpc/grpcserver"
-	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/rpc/rpcerr"
-	"metastore.io/metastore/server/store/auth"
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
-
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -31,6 +22,16 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/rpc/authz"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // authEnabledServer is a member with authentication enabled. Its users are root and u, who may read and write
@@ -44,7 +45,7 @@ type authEnabledServer struct {
 
 func serveAuthed(t *testing.T, scheme auth.TokenScheme) *authEnabledServer {
 	t.Helper()
-	s := serve(t, Options{Auth: AuthOptions{TokenScheme: scheme, BcryptCost: bcrypt.MinCost}}, watch.Options{})
+	s := serve(t, Options{Auth: authz.Options{TokenScheme: scheme, BcryptCost: bcrypt.MinCost}}, watch.Options{})
 	a := &authEnabledServer{testServer: s, raw: dial(t, s.addr)}
 	a.auth, a.kv = pb.NewAuthClient(a.raw), pb.NewKVClient(a.raw)
 	ctx := t.Context()
@@ -202,7 +203,7 @@ func TestJWTExpiresOnAuthChange(t *testing.T) {
 	wantErr(t, "get", failure(a.kv.Range(u, &pb.RangeRequest{Key: []byte("a")})), rpctypes.ErrGRPCAuthOldRevision)
 	u = a.as(t, "u", "secret")
 	wantErr(t, "again", put(), nil)
-	a.s.jwtClock = func() time.Time { return time.Now().Add(2 * time.Minute) }
+	a.s.authentication.Now = func() time.Time { return time.Now().Add(2 * time.Minute) }
 	wantErr(t, "over", put(), rpctypes.ErrGRPCInvalidAuthToken)
 }
 
@@ -217,25 +218,25 @@ func TestPermissionsAreCheckedAgain(t *testing.T) {
 	a := serveAuthed(t, auth.TokenScheme{})
 	u := a.as(t, "u", "secret")
 	md, _ := metadata.FromOutgoingContext(u)
-	authz, err := a.s.authorizeRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
-	if err != nil || authz.recheckAuthRevision() != nil {
+	authz, err := a.s.defaultKeyspace.authorizer.AuthorizeRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
+	if err != nil || authz.RecheckAuthRevision() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.RoleAdd(a.as(t, "root", "top-secret"), &pb.AuthRoleAddRequest{Name: "other"}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after a change", authz.recheckAuthRevision(), rpctypes.ErrGRPCAuthOldRevision)
+	wantErr(t, "after a change", authz.RecheckAuthRevision(), rpctypes.ErrGRPCAuthOldRevision)
 
 	if _, err := a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if authz, err = a.s.authorizeRange(t.Context(), []byte("a"), nil); err != nil || authz.recheckAuthRevision() != nil {
+	if authz, err = a.s.defaultKeyspace.authorizer.AuthorizeRange(t.Context(), []byte("a"), nil); err != nil || authz.RecheckAuthRevision() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after authentication was switched on", authz.recheckAuthRevision(), rpctypes.ErrGRPCUserEmpty)
+	wantErr(t, "after authentication was switched on", authz.RecheckAuthRevision(), rpctypes.ErrGRPCUserEmpty)
 }
 
 // Gateway clients send their token in an HTTP header.
@@ -330,9 +331,9 @@ func TestTenantAuthStoreSizeLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	owner, keyspace := &authServer{Server: s}, &authServer{Server: s.keyspaceRouter.findTenant("a").server}
+	owner, keyspace := authOf(s.defaultKeyspace), authOf(s.findTenant("a").keyspace)
 	must[*pb.AuthRoleAddResponse](t)(keyspace.RoleAdd(t.Context(), &pb.AuthRoleAddRequest{Name: "r"}))
-	grant := func(to *authServer, key byte) error {
+	grant := func(to pb.AuthServer, key byte) error {
 		perm := &authpb.Permission{PermType: authpb.Permission_READ, Key: bytes.Repeat([]byte{key}, access.MaxAuthStoreBytes/2)}
 		return failure(to.RoleGrantPermission(t.Context(), &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: perm}))
 	}

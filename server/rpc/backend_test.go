@@ -9,18 +9,21 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.uber.org/goleak"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/rpc/call"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/engine/memory"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/goleak"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 // TestMain also checks for leaked goroutines. Some tests embed an etcd, which does not always stop the
@@ -63,6 +66,8 @@ type member struct {
 	// hold, if not nil, blocks proposals and read barriers until it is closed.
 	hold     chan struct{}
 	barriers int
+	// held counts the calls that hold has blocked.
+	held atomic.Int64
 	// needsBarrier makes linearizable reads require a ReadBarrier.
 	needsBarrier bool
 	// blockUntilCanceled makes read barriers block until their context is canceled.
@@ -133,7 +138,7 @@ func (b *member) Propose(ctx context.Context, c state.Command) (state.CommandRes
 
 // assertMayBlock aborts the tests if an inline handler is about to block.
 func assertMayBlock(ctx context.Context) {
-	if unaryCallFromContext(ctx).isInline() {
+	if call.UnaryFromContext(ctx).IsInline() {
 		panic("an inline call waits")
 	}
 }
@@ -154,6 +159,7 @@ func (b *member) wait() {
 	hold := b.hold
 	b.mu.Unlock()
 	if hold != nil {
+		b.held.Add(1)
 		<-hold
 	}
 }
@@ -323,4 +329,20 @@ func serveWith(t *testing.T, o Options, wo watch.Options, change func(*grpcserve
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return &testServer{member: b, s: s, client: c, conn: c.ActiveConnection(), addr: lis.Addr().String()}
+}
+
+// These functions return a keyspace's services, for calls that bypass the transport and the admission.
+
+func kvOf(k *keyspace) pb.KVServer { return k.target.ServiceOf(pb.KV_Put_FullMethodName).(pb.KVServer) }
+
+func authOf(k *keyspace) pb.AuthServer {
+	return k.target.ServiceOf(pb.Auth_UserAdd_FullMethodName).(pb.AuthServer)
+}
+
+func maintenanceOf(k *keyspace) pb.MaintenanceServer {
+	return k.target.ServiceOf(pb.Maintenance_Status_FullMethodName).(pb.MaintenanceServer)
+}
+
+func electionOf(k *keyspace) v3electionpb.ElectionServer {
+	return k.target.ServiceOf(v3electionpb.Election_Leader_FullMethodName).(v3electionpb.ElectionServer)
 }

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/store/auth"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc/status"
+
+	"metastore.io/metastore/server/store/auth"
 )
 
 // eachScheme runs a test with both kinds of tokens. expire makes all tokens expire.
@@ -34,7 +34,7 @@ func eachScheme(t *testing.T, test func(t *testing.T, a *authEnabledServer, expi
 		}
 		a := serveAuthed(t, scheme)
 		var ahead atomic.Int64
-		a.s.jwtClock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		a.s.authentication.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 		test(t, a, func() { ahead.Store(int64(time.Hour)) })
 	})
 }

@@ -42,7 +42,7 @@ func serveVanishingKeyspace(t *testing.T, keys int) (*Server, *vanishingKeyspace
 	s := must[*Server](t)(New(b, Options{}))
 	for i := range keys {
 		put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%03d", i)}
-		must[*pb.PutResponse](t)((&kvServer{Server: s}).Put(t.Context(), put))
+		must[*pb.PutResponse](t)(kvOf(s.defaultKeyspace).Put(t.Context(), put))
 	}
 	return s, b
 }
@@ -59,14 +59,14 @@ func (s discardingStream[M]) Send(m *M) error          { return s.SendMsg(m) }
 func (s discardingStream[M]) SendMsg(m any) error      { s.onSend(m); return nil }
 
 func TestRangeStreamTellsDeletionFromMove(t *testing.T) {
-	const keys = 4 * firstRangeChunkMaxKeys
+	const keys = 40 // several chunks
 	for hasMoved, want := range map[bool]codes.Code{false: codes.NotFound, true: codes.OK} {
 		s, b := serveVanishingKeyspace(t, keys)
 		var count int64
 		stream := discardingStream[pb.RangeStreamResponse]{ctx: t.Context(), onSend: func(m any) {
 			b.isDeleted, b.hasMoved, count = true, hasMoved, m.(*pb.RangeStreamResponse).RangeResponse.Count
 		}}
-		err := (&kvServer{Server: s}).RangeStream(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, stream)
+		err := kvOf(s.defaultKeyspace).RangeStream(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, stream)
 		if status.Code(err) != want || err == nil && count != keys {
 			t.Errorf("moved: %t: %d of %d keys and %v, want %s", hasMoved, count, keys, err, want)
 		}
@@ -77,7 +77,7 @@ func TestRangeStreamTellsDeletionFromMove(t *testing.T) {
 func TestDeletedKeyspaceDoesNotLookEmpty(t *testing.T) {
 	s, b := serveVanishingKeyspace(t, 1)
 	b.isDeleted = true
-	ctx, maintenance, ignore := t.Context(), &maintenanceServer{Server: s}, func(any) {}
+	ctx, maintenance, ignore := t.Context(), maintenanceOf(s.defaultKeyspace), func(any) {}
 	errOf := func(_ any, err error) error { return err }
 	for name, err := range map[string]error{
 		"Hash":   errOf(maintenance.Hash(ctx, &pb.HashRequest{})),
@@ -85,7 +85,7 @@ func TestDeletedKeyspaceDoesNotLookEmpty(t *testing.T) {
 		"Status": errOf(maintenance.Status(ctx, &pb.StatusRequest{})),
 		"Snapshot": maintenance.Snapshot(&pb.SnapshotRequest{},
 			discardingStream[pb.SnapshotResponse]{ctx: ctx, onSend: ignore}),
-		"Observe": (&electionServer{Server: s}).Observe(&v3electionpb.LeaderRequest{Name: []byte("k")},
+		"Observe": electionOf(s.defaultKeyspace).Observe(&v3electionpb.LeaderRequest{Name: []byte("k")},
 			discardingStream[v3electionpb.LeaderResponse]{ctx: ctx, onSend: ignore}),
 	} {
 		if status.Code(err) != codes.NotFound {

@@ -1,27 +1,22 @@
-// Package rpc implements etcd's gRPC services and the change feed on top of a Backend.
+// Package rpc assembles a member's client API. Server holds what all keyspaces share: memory budgets, metrics, the
+// HTTP endpoints and the set of keyspaces. Package node creates it, and package listen attaches it to the listeners.
 //
-// A Server serves one keyspace, with one file per service. It authenticates and authorizes the caller
-// (authorize.go), proposes writes to the Backend (propose.go), and returns etcd's errors. The router selects
-// the Server for an RPC by its host name. The package holds no store state. Only rare and expensive RPCs,
-// such as Hash and Snapshot, queue behind each other.
+// An RPC passes through these subpackages, in order:
 //
-// Each method has one handler and one row of policy (policy_table.go), which every call must pass
-// (admission.go). Small KV requests start inline on the goroutine that reads the connection, and leave it only
-// if they have to block (inline.go).
+//   - grpcserver is the HTTP/2 transport, and httpapi the JSON gateway.
+//   - dispatch routes the RPC to a keyspace and admits it, by its row in package policy. It asks limits for the
+//     keyspace's rate limit and client CAs, and authz for the caller's permissions.
+//   - service has the handlers of one keyspace. Those of admin and replication manage the cluster.
+//   - recorder records the finished RPC, for audit, top and the log.
 //
-// The subpackages do not depend on Server:
+// They share the RPC's state through package call. The other subpackages are libraries:
 //
-//   - admin implements the Keyspaces, Groups and Upgrades services.
-//   - access enforces the rate limits and client CAs of keyspaces.
+//   - access holds the rate limiters and client CAs of a keyspace.
 //   - budget bounds the memory of requests and responses.
-//   - callmetrics records per-RPC metrics.
+//   - callmetrics holds the per-RPC metrics.
 //   - codec encodes and decodes messages.
-//   - grpcserver is the HTTP/2 transport.
-//   - httpapi serves the HTTP endpoints and the JSON gateway.
 //   - intake spools, verifies and admits the snapshots of imports, restores and replicas.
-//   - replication makes a keyspace a replica of another store.
+//   - protection keeps a store writable near its quota.
 //   - requests validates requests.
 //   - rpcerr translates internal errors into gRPC status errors.
-//
-// Package node creates the Server, and package listen attaches it to the listeners.
 package rpc

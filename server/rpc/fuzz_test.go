@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/credentials/insecure"
+
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/store/watch"
-
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 // gatewayPaths lists the gateway paths whose RPCs terminate on their own.

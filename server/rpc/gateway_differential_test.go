@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gorilla/websocket"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"metastore.io/metastore/server/rpc/authz"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/watch"
-
-	"github.com/gorilla/websocket"
-
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 // serveGateway returns the URL of a gateway to a member.
@@ -109,7 +109,7 @@ const base64Users = `{"name":"root","password":"r"}`
 // For valid and invalid requests, the gateway returns the same status, content type and JSON as a real etcd.
 func TestSameGatewayAsEtcd(t *testing.T) {
 	etcd := "http://" + startEtcd(t).Target()
-	mine := serveGateway(t, Options{Auth: AuthOptions{BcryptCost: 4}})
+	mine := serveGateway(t, Options{Auth: authz.Options{BcryptCost: 4}})
 	defer http.DefaultClient.CloseIdleConnections()
 	var tokens [2]string
 	both := func(method, path, body string) {

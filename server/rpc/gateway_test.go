@@ -12,11 +12,12 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/credentials/insecure"
+
+	"metastore.io/metastore/server/rpc/authz"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/watch"
-
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 // budgetRecorder records how many bytes are reserved while a response is written, and whether another client
@@ -47,7 +48,7 @@ func TestGateway(t *testing.T) {
 		t.Fatal(err)
 	}
 	const large = 1 << 20
-	s.responseMemoryBudget = budget.New(4*large, 4*large, nil)
+	s.services.ResponseBudget = budget.New(4*large, 4*large, nil)
 	g := grpcserver.NewServer(s.TransportOptions(insecure.NewCredentials()))
 	s.Register(g)
 	gateway, err := s.NewGateway(g)
@@ -94,13 +95,13 @@ func TestGateway(t *testing.T) {
 		t.Errorf("bad put: %d %s", bad.StatusCode, got)
 	}
 	text(post("/v3/kv/put", `{"key":"bGFyZ2U=","value":"`+strings.Repeat("YmFy", large/3)+`"}`))
-	w := &budgetRecorder{ResponseRecorder: httptest.NewRecorder(), b: s.responseMemoryBudget}
+	w := &budgetRecorder{ResponseRecorder: httptest.NewRecorder(), b: s.services.ResponseBudget}
 	gateway.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v3/kv/range", strings.NewReader(`{"key":"bGFyZ2U="}`)))
 	if w.held < large || w.Body.Len() < large {
 		t.Errorf("an answer of %d bytes counts as %d while it is sent", w.Body.Len(), w.held)
 	}
 	w.other.Release()
-	if used := s.responseMemoryBudget.UsedBytes(); used != 0 || !w.room {
+	if used := s.services.ResponseBudget.UsedBytes(); used != 0 || !w.room {
 		t.Errorf("%d bytes are still reserved; there was room for another client: %v", used, w.room)
 	}
 	events := post("/v3/watch", `{"create_request":{"key":"Zm9v","start_revision":"2"}}`)
@@ -133,7 +134,7 @@ func TestGatewayRejectsCommonNameAuth(t *testing.T) {
 		{true, false, named, false},
 		{false, true, named, false},
 	} {
-		s := serve(t, Options{Auth: AuthOptions{ClientCertAuth: c.certUsers, BcryptCost: 4}}, watch.Options{})
+		s := serve(t, Options{Auth: authz.Options{ClientCertAuth: c.certUsers, BcryptCost: 4}}, watch.Options{})
 		if c.enabled {
 			ctx := t.Context()
 			for _, err := range []error{
@@ -145,7 +146,7 @@ func TestGatewayRejectsCommonNameAuth(t *testing.T) {
 				}
 			}
 		}
-		if got := s.s.hasCommonNameIdentity(c.tls); got != c.refused {
+		if got := s.s.defaultKeyspace.authorizer.HasCommonNameIdentity(c.tls); got != c.refused {
 			t.Errorf("certificates name users %v, auth %v, TLS %+v: refused %v", c.certUsers, c.enabled, c.tls, got)
 		}
 	}

@@ -1,6 +1,8 @@
 package rpc
 
-import healthpb "google.golang.org/grpc/health/grpc_health_v1"
+import (
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+)
 
 // overallHealthServiceName is the service name that stands for the whole server in the gRPC health protocol.
 const overallHealthServiceName = ""
@@ -17,5 +19,5 @@ func (s *Server) setHealthStatus(serving bool, reason string) {
 		attrs = append(attrs, "reason", reason)
 	}
 	log("grpc service status changed", append(attrs, "status", st.String())...)
-	s.healthServer.SetServingStatus(overallHealthServiceName, st)
+	s.services.Health.SetServingStatus(overallHealthServiceName, st)
 }

@@ -13,13 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"metastore.io/metastore/server/rpc/admin"
-	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/store/auth"
-	"metastore.io/metastore/server/store/etcdsnap"
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
@@ -28,6 +21,14 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/authz"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // importing is a Server whose catalog refuses to create keyspaces, and records the identity of the caller.
@@ -52,7 +53,7 @@ func newImporting(t *testing.T) *importing {
 	i := &importing{oneKeyspace: oneKeyspace{b: b}}
 	var err error
 	if i.Server, err = New(b,
-		Options{Keyspaces: i, SnapshotUploadDir: t.TempDir(), Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}); err != nil {
+		Options{Keyspaces: i, SnapshotUploadDir: t.TempDir(), Auth: authz.Options{BcryptCost: bcrypt.MinCost}}); err != nil {
 		t.Fatal(err)
 	}
 	return i
@@ -61,7 +62,7 @@ func newImporting(t *testing.T) *importing {
 // upload imports a snapshot of the server's own data. It calls uploaded at the end of the upload.
 func (i *importing) upload(ctx context.Context, uploaded func()) error {
 	from := &uploadStream{ctx: ctx, ended: uploaded}
-	err := i.sendSnapshot(ctx, i.snapshotSemaphore, always, func(chunk []byte, _ int64) error {
+	err := i.defaultKeyspace.services.SendSnapshot(ctx, make(chan struct{}, 1), always, func(chunk []byte, _ int64) error {
 		from.parts = append(from.parts, &metastorepb.KeyspaceImportRequest{Name: "b", Blob: bytes.Clone(chunk)})
 		return nil
 	})
@@ -74,13 +75,13 @@ func (i *importing) upload(ctx context.Context, uploaded func()) error {
 // file puts a key, and returns a snapshot of the server's own data.
 func (i *importing) file(t *testing.T) *etcdsnap.File {
 	t.Helper()
-	kv := &kvServer{Server: i.Server}
+	kv := kvOf(i.defaultKeyspace)
 	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("a"), Value: []byte("b")}); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "db")
 	var content []byte
-	if err := i.sendSnapshot(t.Context(), i.snapshotSemaphore, always, func(chunk []byte, _ int64) error {
+	if err := i.defaultKeyspace.services.SendSnapshot(t.Context(), make(chan struct{}, 1), always, func(chunk []byte, _ int64) error {
 		content = append(content, chunk...)
 		return nil
 	}); err != nil {
@@ -135,7 +136,7 @@ func TestImportWithACostlyHash(t *testing.T) {
 // The client's token may expire during the upload.
 func TestImportOutlivesItsToken(t *testing.T) {
 	i := newImporting(t)
-	users, ctx := &authServer{Server: i.Server}, t.Context()
+	users, ctx := authOf(i.defaultKeyspace), t.Context()
 	for _, err := range []error{
 		failure(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "root", Password: "secret"})),
 		failure(users.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"})),
@@ -225,7 +226,7 @@ func TestImportFailsOnNoSpaceAlarm(t *testing.T) {
 	file := i.file(t)
 	g := &growing{importing: i, grow: func() {
 		alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: testMember, Alarm: pb.AlarmType_NOSPACE}
-		if _, err := i.propose(t.Context(), state.KindAlarm, alarm); err != nil {
+		if _, err := maintenanceOf(i.defaultKeyspace).Alarm(t.Context(), alarm); err != nil {
 			t.Fatal(err)
 		}
 	}}
@@ -241,7 +242,7 @@ func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
 	g := &growing{importing: i, grow: func() {
-		if _, err := (&kvServer{Server: i.Server}).Put(t.Context(),
+		if _, err := kvOf(i.defaultKeyspace).Put(t.Context(),
 			&pb.PutRequest{Key: []byte("b"), Value: make([]byte, 950_000)}); err != nil {
 			t.Fatal(err)
 		}
@@ -249,7 +250,7 @@ func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 	i.opts.Keyspaces, i.opts.QuotaBytes = g, 1_000_000
 	i.intake = i.newIntake()
 	k := i.Server.backend.Keyspace()
-	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenantRestore(tenantServerAdapter{newTenantAPI(i.Server, k)}).
+	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenantRestore(tenantServerAdapter{i.newTenant(k)}).
 		LoadSnapshot(t.Context(), k, file)
 	if !errors.Is(err, status.Error(codes.Unavailable, metastorepb.NoRoomNow)) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)

@@ -242,28 +242,6 @@ func TestCanceledReadsCancelBarrier(t *testing.T) {
 	}
 }
 
-// Requests that may be slow to validate or read get their own goroutine. Otherwise they would block their
-// connection, which may be shared by the gateway or a proxy.
-func TestExpensiveRequestsAreNotInline(t *testing.T) {
-	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}}
-	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{}}}
-	for _, c := range []struct {
-		method  string
-		request proto.Message
-		inline  bool
-	}{
-		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxOpsInSmallTxn)}, true},
-		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxOpsInSmallTxn+1)}, false},
-		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Failure: []*pb.RequestOp{nested}}, false},
-		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), Limit: 1}, true},
-		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, false},
-	} {
-		if _, _, err := policyByMethod[c.method].inline(must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
-			t.Errorf("%v: %v; want it inline: %t", c.request, err, c.inline)
-		}
-	}
-}
-
 // A write that its client canceled counts in etcd_server_proposals_failed_total, which an alert watches, even
 // if the write has already exceeded the slow-request threshold.
 func TestCanceledSlowWriteCountsAsFailed(t *testing.T) {
@@ -275,7 +253,7 @@ func TestCanceledSlowWriteCountsAsFailed(t *testing.T) {
 	s.mu.Unlock()
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { _, _ = pb.NewKVClient(s.conn).Put(ctx, &pb.PutRequest{Key: []byte("k")}) }()
-	eventually(t, func() bool { return s.s.codec.ReceivedBytes.Load() > 0 })
+	eventually(t, func() bool { return s.s.services.Codec.ReceivedBytes.Load() > 0 })
 	cancel()
-	eventually(t, func() bool { return s.s.storeMetrics.failedProposalCount.Load() == 1 })
+	eventually(t, func() bool { return s.s.defaultKeyspace.services.FailedProposalCount.Load() == 1 })
 }

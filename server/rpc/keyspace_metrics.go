@@ -40,21 +40,29 @@ func (u keyspaceUsage) quotaUtilization() float64 {
 	return float64(u.sizeBytes) / float64(u.quotaBytes)
 }
 
-func (m *storeMetricsCollector) collectKeyspaceMetrics(gauge emitGaugeFunc, ch chan<- prometheus.Metric) {
-	all := m.server.opts.Keyspaces.Keyspaces()
-	gauge(descKeyspaceCount, float64(len(all)))
-	var uses []keyspaceUsage
-	for _, k := range all {
+// tenantUsage returns the usage of each tenant that can serve requests.
+func (s *Server) tenantUsage() (all []keyspaceUsage) {
+	if !s.servesTenants() {
+		return nil
+	}
+	for _, k := range s.opts.Keyspaces.Keyspaces() {
 		if !k.IsServable() {
 			continue
 		}
-		info := m.server.opts.Keyspaces.CatalogEntry(k)
-		uses = append(uses, keyspaceUsage{
-			info.Name, k.Size().QuotaUsageBytes(), access.EffectiveQuotaBytes(info.Settings, m.server.opts.QuotaBytes),
-			m.server.keyspaceRouter.rejectedRequestCount(k),
+		info := s.opts.Keyspaces.CatalogEntry(k)
+		all = append(all, keyspaceUsage{
+			name:                 info.Name,
+			sizeBytes:            k.Size().QuotaUsageBytes(),
+			quotaBytes:           access.EffectiveQuotaBytes(info.Settings, s.opts.QuotaBytes),
+			rejectedRequestCount: s.rejectedRequestCount(k),
 		})
 	}
-	for _, u := range selectTopKeyspaces(uses) {
+	return all
+}
+
+func (m *memberMetricsCollector) collectKeyspaceMetrics(gauge emitGaugeFunc, ch chan<- prometheus.Metric) {
+	gauge(descKeyspaceCount, float64(len(m.server.opts.Keyspaces.Keyspaces())))
+	for _, u := range selectTopKeyspaces(m.server.tenantUsage()) {
 		gauge(descKeyspaceSize, float64(u.sizeBytes), u.name)
 		if u.quotaBytes >= 0 {
 			gauge(descKeyspaceQuota, float64(u.quotaBytes), u.name)

@@ -11,17 +11,18 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/raftgroup"
-	"metastore.io/metastore/server/rpc/admin"
-	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/store/auth"
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/service"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // catalogued implements Keyspaces with the keyspaces in the test member's catalog.
@@ -74,7 +75,7 @@ func testConcurrentSettingsChanges(t *testing.T, level state.FeatureLevel, left 
 		state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{MaxWatchers: 9}, false)); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	set := func(on Backend, settings *metastorepb.KeyspaceSettings) {
+	set := func(on service.Backend, settings *metastorepb.KeyspaceSettings) {
 		t.Helper()
 		s, err := New(on, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})
 		if err != nil {
@@ -200,10 +201,10 @@ func (g *ownGroup) ReadBarrier(ctx context.Context) error {
 // inGroup is a catalog whose keyspaces are in a group other than the first.
 type inGroup struct {
 	catalogued
-	group Backend
+	group service.Backend
 }
 
-func (i inGroup) BackendFor(*state.Keyspace) Backend { return i.group }
+func (i inGroup) BackendFor(*state.Keyspace) service.Backend { return i.group }
 
 // Get reflects all previously acknowledged writes and auth changes of the keyspace.
 func TestGetCatchesUpWithTheKeyspace(t *testing.T) {

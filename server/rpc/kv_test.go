@@ -9,10 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/raft/raftgroup"
-	"metastore.io/metastore/server/store/watch"
-	"metastore.io/metastore/server/sys/pace"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -20,6 +16,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/store/watch"
 )
 
 func must[T any](t *testing.T) func(T, error) T {
@@ -426,7 +425,7 @@ func TestRangeStream(t *testing.T) {
 func TestRangeStreamSortsChunks(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	ctx := t.Context()
-	const n = 3 * firstRangeChunkMaxKeys
+	const n = 30 // several chunks
 	for i := range n {
 		must[*clientv3.PutResponse](t)(s.client.Put(ctx, fmt.Sprintf("k%02d", i), fmt.Sprintf("v%02d", n-i)))
 	}
@@ -455,48 +454,6 @@ func TestRangeStreamSortsChunks(t *testing.T) {
 	}
 	if len(seen) != n {
 		t.Errorf("%d of %d pairs came", len(seen), n)
-	}
-}
-
-// A RangeStream does not include writes that were made after it started.
-func TestRangeStreamIsOneRevision(t *testing.T) {
-	s := serve(t, Options{}, watch.Options{})
-	ctx := t.Context()
-	for i := range 30 {
-		must[*clientv3.PutResponse](t)(s.client.Put(ctx, fmt.Sprintf("k%02d", i), "old"))
-	}
-	var refusal error // the error that recheckPermission returns
-	c := rangeStreamer{
-		server: s.s, ctx: ctx, recheckPermission: func() error { return refusal }, nextKey: []byte("k"),
-		rangeEnd: []byte("l"), remainingKeyCount: 1 << 40, chunkRequestOptions: &pb.RangeRequest{},
-	}
-	c.chunkKeyLimit, c.pacer = firstRangeChunkMaxKeys, pace.New()
-	var last *pb.RangeResponse
-	total := 0
-	err := c.sendAllChunks(func(m any) error {
-		r := &pb.RangeStreamResponse{} // decode the message, because its key-value pairs are already encoded
-		if err := proto.Unmarshal(must[[]byte](t)(proto.Marshal(m.(proto.Message))), r); err != nil {
-			return err
-		}
-		for _, kv := range r.RangeResponse.Kvs {
-			if !bytes.Equal(kv.Value, []byte("old")) {
-				t.Errorf("%s is %s", kv.Key, kv.Value)
-			}
-			total++
-		}
-		last = r.RangeResponse
-		_, err := s.client.Put(ctx, "k29", "new")
-		return err
-	})
-	if err != nil || total != 30 || last.Count != 30 || last.Header.Revision != 31 {
-		t.Errorf("%d pairs, last chunk %v, %v", total, last.Header, err)
-	}
-	// Key-value pairs that were read before users or roles changed are not sent.
-	refusal = rpctypes.ErrGRPCAuthOldRevision
-	for name, answer := range map[string]func(func(any) error) error{"chunks": c.sendAllChunks, "the count": c.sendCount} {
-		if err := answer(func(any) error { t.Errorf("%s: sent", name); return nil }); !errors.Is(err, refusal) {
-			t.Errorf("%s: %v", name, err)
-		}
 	}
 }
 

@@ -7,9 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/rpc/budget"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
@@ -19,6 +16,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/authz"
+	"metastore.io/metastore/server/rpc/budget"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // script sends requests to a server and records the responses.
@@ -42,7 +43,7 @@ func (s *script) step(name string, m proto.Message, err error) {
 		return
 	}
 	m = proto.Clone(m)
-	if h, ok := m.(responseWithHeader); ok && h.GetHeader() != nil {
+	if h, ok := m.(interface{ GetHeader() *pb.ResponseHeader }); ok && h.GetHeader() != nil {
 		h.GetHeader().ClusterId, h.GetHeader().MemberId, h.GetHeader().RaftTerm = 0, 0, 0
 	}
 	b, err := protojson.Marshal(m)
@@ -247,7 +248,7 @@ func TestSameCoordinationAsEtcd(t *testing.T) {
 
 // Lock runs with its caller's permissions, so only users who may write the lock's keys can acquire it.
 func TestLockRequiresPermission(t *testing.T) {
-	s := serve(t, Options{Auth: AuthOptions{BcryptCost: 4}}, watch.Options{})
+	s := serve(t, Options{Auth: authz.Options{BcryptCost: 4}}, watch.Options{})
 	ctx, c, lock := t.Context(), s.client, v3lockpb.NewLockClient(s.conn)
 	for _, err := range []error{
 		failure(c.UserAdd(ctx, "root", "r")), failure(c.RoleAdd(ctx, "root")), failure(c.UserGrantRole(ctx, "root", "root")),
@@ -319,7 +320,7 @@ func TestWaitingCandidatesHoldNoMemory(t *testing.T) {
 		steps.awaitKeys("e/", "e0", lease+1)
 		eventually(t, func() bool { return s.hub.Stats().WatcherCount == int(lease) }) // each candidate watches the key before its own
 	}
-	if used := s.s.responseMemoryBudget.UsedBytes(); used != 0 {
+	if used := s.s.services.ResponseBudget.UsedBytes(); used != 0 {
 		t.Errorf("three candidates that wait hold %d bytes", used)
 	}
 	for lease, candidate := range waiting {

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 func (s *script) maintenance() {

@@ -57,7 +57,7 @@ func (s *testServer) fill(t *testing.T, prefix string, n, sizeBytes int) {
 func TestStalledResponses(t *testing.T) {
 	const limit = 16 << 20
 	s := serve(t, Options{ResponseBudgetBytes: limit}, watch.Options{})
-	s.s.responseMemoryBudget.WaitTimeout = 10 * time.Millisecond
+	s.s.services.ResponseBudget.WaitTimeout = 10 * time.Millisecond
 	s.fill(t, "k", 40, 100<<10)
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -69,13 +69,13 @@ func TestStalledResponses(t *testing.T) {
 		}
 		conns = append(conns, s.stall(t, ctx, method, all))
 	}
-	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() >= limit/4 })
+	eventually(t, func() bool { return s.s.services.ResponseBudget.UsedBytes() >= limit/4 })
 	for i := range 40 {
 		r := must[*clientv3.GetResponse](t)(s.client.Get(t.Context(), fmt.Sprintf("k%03d", i)))
 		if len(r.Kvs) != 1 || len(r.Kvs[0].Value) != 100<<10 {
 			t.Fatalf("while others stall: %v", r.Header)
 		}
-		if used := s.s.responseMemoryBudget.UsedBytes(); used > limit {
+		if used := s.s.services.ResponseBudget.UsedBytes(); used > limit {
 			t.Fatalf("%d bytes are under way", used)
 		}
 	}
@@ -83,12 +83,12 @@ func TestStalledResponses(t *testing.T) {
 		_ = c.Close()
 	}
 	cancel()
-	eventually(t, func() bool { runtime.GC(); return s.s.responseMemoryBudget.UsedBytes() == 0 })
+	eventually(t, func() bool { runtime.GC(); return s.s.services.ResponseBudget.UsedBytes() == 0 })
 	r := must[*clientv3.GetResponse](t)(s.client.Get(t.Context(), "k", clientv3.WithPrefix()))
 	if len(r.Kvs) != 40 {
 		t.Errorf("%d pairs", len(r.Kvs))
 	}
-	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
+	eventually(t, func() bool { return s.s.services.ResponseBudget.UsedBytes() == 0 })
 }
 
 // A proxy carries all clients over one connection. Lists that are not being read delay no other RPC on it, even
@@ -210,14 +210,14 @@ func TestResponseTooLarge(t *testing.T) {
 	if r, err := s.client.Delete(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV()); err != nil || len(r.PrevKvs) != 80 {
 		t.Errorf("delete: %v", err)
 	}
-	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
+	eventually(t, func() bool { return s.s.services.ResponseBudget.UsedBytes() == 0 })
 }
 
 // A Range response may exceed the budget if it is in memory only once. A client that does not read such a
 // response is cut off in favor of the next one.
 func TestOversizedRange(t *testing.T) {
 	s := serve(t, Options{ResponseBudgetBytes: 12 << 20, MaxRangeResponseBytes: 16 << 20}, watch.Options{})
-	s.s.responseMemoryBudget.OversizedSendTimeout = time.Second
+	s.s.services.ResponseBudget.OversizedSendTimeout = time.Second
 	s.fill(t, "k", 20, 1<<20)
 	ctx, kv, anySize := t.Context(), pb.NewKVClient(s.conn), grpc.MaxCallRecvMsgSize(1<<30)
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
@@ -268,8 +268,8 @@ func TestTooManyRequestBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.requestMemoryBudget.WaitTimeout = 20 * time.Millisecond
-	kv := &kvServer{Server: s}
+	s.services.RequestBudget.WaitTimeout = 20 * time.Millisecond
+	kv := kvOf(s.defaultKeyspace)
 	put := func(key string, size int) error {
 		_, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: make([]byte, size)})
 		return err
@@ -302,7 +302,7 @@ func TestTooManyRequestBytes(t *testing.T) {
 	if r := must[*pb.RangeResponse](t)(m.m.Range(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})); len(r.Kvs) != puts-refused {
 		t.Errorf("%d pairs are there", len(r.Kvs))
 	}
-	if s.requestMemoryBudget.UsedBytes() != 0 {
-		t.Errorf("%d bytes are left", s.requestMemoryBudget.UsedBytes())
+	if s.services.RequestBudget.UsedBytes() != 0 {
+		t.Errorf("%d bytes are left", s.services.RequestBudget.UsedBytes())
 	}
 }

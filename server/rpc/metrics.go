@@ -3,23 +3,25 @@ package rpc
 import (
 	"runtime"
 	"strconv"
-	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
-
 	"go.etcd.io/etcd/api/v3/version"
 
+	"metastore.io/metastore/server/rpc/audit"
+	"metastore.io/metastore/server/rpc/service"
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// storeMetricsCollector collects the metrics of a keyspace's store and of the member. Most values are read from the
+// storeMetricsCollector collects the metrics of one keyspace. Most values are read from the
 // backend at scrape time. Metrics with an etcd equivalent use etcd's name. Per-RPC metrics are in package
 // callmetrics.
 type storeMetricsCollector struct {
-	server *Server
-
-	rangeCount, txnCount, failedProposalCount atomic.Uint64
+	*keyspace
+	limits service.Limits
 }
+
+// memberMetricsCollector collects the metrics that describe the member, which are hidden from tenants.
+type memberMetricsCollector struct{ server *Server }
 
 func newMetricDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, labels, nil)
@@ -85,27 +87,27 @@ func (m *storeMetricsCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (m *storeMetricsCollector) Collect(ch chan<- prometheus.Metric) {
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
-	}
-	counter := func(d *prometheus.Desc, v uint64) {
-		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
-	}
+	gauge, counter := newEmitFuncs(ch)
 	gauge(descServerVersion, 1, EtcdVersion)
-	gauge(descQuotaBackendBytes, float64(m.server.quotaBytes()))
-	counter(descProposalsFailed, m.failedProposalCount.Load())
-	counter(descRangeTotal, m.rangeCount.Load())
-	counter(descTxnTotal, m.txnCount.Load())
-	healthy, unhealthy := m.server.HealthCheckCounts()
+	gauge(descQuotaBackendBytes, float64(m.limits.QuotaBytes()))
+	counter(descProposalsFailed, m.services.FailedProposalCount.Load())
+	counter(descRangeTotal, m.services.RangeCount.Load())
+	counter(descTxnTotal, m.services.TxnCount.Load())
+	healthy, unhealthy := m.endpoints.HealthCheckCounts()
 	counter(descHealthSuccess, healthy)
 	counter(descHealthFailures, unhealthy)
 	m.collectStoreMetrics(gauge)
 	m.collectWatchMetrics(gauge, counter)
-	if m.server.tenantAPI != nil {
-		gauge(descHasLeader, boolToFloat(m.server.backend.Status().LeaderID != 0))
-		return // the remaining metrics describe the member and are hidden from tenants
-	}
-	if m.server.keyspaceRouter != nil {
+	gauge(descHasLeader, boolToFloat(m.backend.Status().LeaderID != 0))
+}
+
+// Describe implements prometheus.Collector, like that of storeMetricsCollector.
+func (m *memberMetricsCollector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (m *memberMetricsCollector) Collect(ch chan<- prometheus.Metric) {
+	gauge, counter := newEmitFuncs(ch)
+	if m.server.servesTenants() {
 		m.collectKeyspaceMetrics(gauge, ch)
 		m.collectReplicaMetrics(gauge)
 	}
@@ -113,8 +115,8 @@ func (m *storeMetricsCollector) Collect(ch chan<- prometheus.Metric) {
 	m.collectPrefixMetrics(gauge)
 	gauge(descBuildInfo, 1, Version)
 	gauge(descGoVersion, 1, runtime.Version())
-	counter(descClientReceivedBytes, m.server.codec.ReceivedBytes.Load())
-	counter(descClientSentBytes, m.server.codec.SentBytes.Load())
+	counter(descClientReceivedBytes, m.server.services.Codec.ReceivedBytes.Load())
+	counter(descClientSentBytes, m.server.services.Codec.SentBytes.Load())
 	m.collectRaftMetrics(gauge, counter)
 	m.collectMemberMetrics(gauge)
 }
@@ -124,9 +126,18 @@ type (
 	emitCounterFunc func(d *prometheus.Desc, v uint64)
 )
 
-func (m *storeMetricsCollector) collectRaftMetrics(gauge emitGaugeFunc, counter emitCounterFunc) {
+func newEmitFuncs(ch chan<- prometheus.Metric) (gauge emitGaugeFunc, counter emitCounterFunc) {
+	gauge = func(d *prometheus.Desc, v float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+	}
+	counter = func(d *prometheus.Desc, v uint64) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
+	}
+	return gauge, counter
+}
+
+func (m *memberMetricsCollector) collectRaftMetrics(gauge emitGaugeFunc, counter emitCounterFunc) {
 	st := m.server.backend.Status()
-	gauge(descHasLeader, boolToFloat(st.LeaderID != 0))
 	gauge(descIsLeader, boolToFloat(st.IsLeader()))
 	gauge(descIsLearner, boolToFloat(st.IsLearner))
 	gauge(descProposalsCommitted, float64(st.CommitIndex)) // the proposal totals are gauges, as in etcd
@@ -136,7 +147,7 @@ func (m *storeMetricsCollector) collectRaftMetrics(gauge emitGaugeFunc, counter 
 }
 
 func (m *storeMetricsCollector) collectStoreMetrics(gauge emitGaugeFunc) {
-	machine := m.server.backend.Keyspace()
+	machine := m.backend.Keyspace()
 	size := machine.Size()
 	gauge(descDBSizeBytes, float64(size.TotalBytes))
 	gauge(descDBInUseBytes, float64(size.UsedBytes))
@@ -153,7 +164,7 @@ func (m *storeMetricsCollector) collectStoreMetrics(gauge emitGaugeFunc) {
 	gauge(descAuthRev, float64(machine.Auth().Revision()))
 }
 
-func (m *storeMetricsCollector) collectMemberMetrics(gauge emitGaugeFunc) {
+func (m *memberMetricsCollector) collectMemberMetrics(gauge emitGaugeFunc) {
 	self, machine := formatHexID(m.server.backend.Status().ID), m.server.backend.Keyspace()
 	gauge(descServerID, 1, self)
 	if v := machine.ClusterVersion(); v != "" {
@@ -167,7 +178,7 @@ func (m *storeMetricsCollector) collectMemberMetrics(gauge emitGaugeFunc) {
 func formatHexID(id uint64) string { return strconv.FormatUint(id, 16) }
 
 func (m *storeMetricsCollector) collectWatchMetrics(gauge emitGaugeFunc, counter emitCounterFunc) {
-	w := m.server.backend.Hub().Stats()
+	w := m.backend.Hub().Stats()
 	gauge(descWatchStreamCount, float64(w.StreamCount))
 	gauge(descWatcherCount, float64(w.WatcherCount))
 	gauge(descSlowWatchers, float64(w.UnsyncedWatcherCount))
@@ -183,4 +194,11 @@ func boolToFloat(b bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+func newAuditDropsMetric(l *audit.Log) prometheus.Collector {
+	return prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "metastore_audit_dropped_lines_total",
+		Help: "Lines of the audit log that were dropped because its output was too slow or failed.",
+	}, func() float64 { return float64(l.Dropped()) })
 }

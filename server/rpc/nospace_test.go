@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/rpc/access"
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // alarm raises or clears the NOSPACE alarm of another member.
@@ -124,7 +124,7 @@ func TestPutAfterAlarmDisarmed(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.alarm(t, pb.AlarmRequest_ACTIVATE)
-	kv := &kvServer{Server: s}
+	kv := kvOf(s.defaultKeyspace)
 	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("a")}); err != nil {
 		t.Errorf("put after the alarm was taken back: %v", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"metastore.io/metastore/server/rpc/audit"
+	"metastore.io/metastore/server/rpc/authz"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -79,7 +80,7 @@ type Options struct {
 	// IsAutoCompacted reports whether the member compacts a keyspace automatically. It may be nil.
 	IsAutoCompacted func(*state.KeyspaceInfo) bool
 	// Auth configures client authentication.
-	Auth AuthOptions
+	Auth authz.Options
 	// Keyspaces manages the tenant keyspaces. If it is nil, only the default keyspace is served.
 	Keyspaces Keyspaces
 	// KeyspaceDomains lists the DNS domains under which clients reach a tenant keyspace, as NAME.DOMAIN. If it is
@@ -97,7 +98,7 @@ type Options struct {
 	// bundle is treated as empty.
 	IsTrustedClientCA func(authority *x509.Certificate) bool
 	// HasAdminCertificate reports whether the client presented a certificate from the admin CA (see
-	// requiresAdminCA). It is nil if no admin CA is configured.
+	// package authz). It is nil if no admin CA is configured.
 	HasAdminCertificate func(client *tls.ConnectionState) bool
 	// CallPeerTop passes a request to another member's Server.ServePeerTop (see top.Cluster). It may be nil if there
 	// is no other member.

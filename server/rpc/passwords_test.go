@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -21,7 +20,7 @@ import (
 // cancels.
 func TestLoginsWaitForSlot(t *testing.T) {
 	a := serveAuthed(t, auth.TokenScheme{})
-	room := a.s.passwordLimiter.memberSemaphore
+	room := a.s.services.PasswordSemaphore
 	for range cap(room) {
 		room <- struct{}{}
 	}
@@ -40,78 +39,6 @@ func TestLoginsWaitForSlot(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Errorf("a login that has waited: %v", err)
 	}
-}
-
-// A queued Authenticate RPC that is close to its deadline is rejected, so that the next one can run. An RPC
-// that did not have to queue always runs.
-func TestQueuedLoginNearDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, hold := newPasswordLimiter(), make(chan struct{})
-		for range cap(p.memberSemaphore) {
-			go func() { _ = p.runHash(t.Context(), func() error { <-hold; return nil }) }()
-		}
-		synctest.Wait()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		late := make(chan error, 1)
-		go func() { late <- p.runHash(ctx, func() error { return nil }) }()
-		time.Sleep(900 * time.Millisecond)
-		close(hold)
-		if err := <-late; !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("100 ms before the end of a second: %v", err)
-		}
-		if err := p.runHash(ctx, func() error { return nil }); err != nil {
-			t.Errorf("without a wait: %v", err)
-		}
-	})
-}
-
-// While many Authenticate RPCs queue for one keyspace, one for another keyspace still runs next.
-func TestLoginsDoNotStarveOtherKeyspaces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		busy, hold := newPasswordLimiter(), make(chan struct{})
-		for range 10 * cap(busy.memberSemaphore) {
-			go func() {
-				_ = busy.runHash(t.Context(), func() error {
-					<-hold
-					return nil
-				})
-			}()
-		}
-		synctest.Wait()
-		other := false
-		go func() {
-			_ = busy.newTenantLimiter().runHash(t.Context(), func() error {
-				other = true
-				return nil
-			})
-		}()
-		synctest.Wait()
-		hold <- struct{}{}
-		synctest.Wait()
-		if !other {
-			t.Error("the other keyspace has to wait for more than one login")
-		}
-		close(hold)
-	})
-}
-
-// Even if the hashes of a keyspace never end, another keyspace can hash its passwords.
-func TestSlowHashesDoNotStarveOtherKeyspaces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		member, hold := passwordLimiter{memberSemaphore: make(chan struct{}, 3)}, make(chan struct{})
-		busy := member.newTenantLimiter()
-		for range 10 {
-			go func() { _ = busy.runHash(t.Context(), func() error { <-hold; return nil }) }()
-		}
-		synctest.Wait()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if err := member.newTenantLimiter().runHash(ctx, func() error { return nil }); err != nil {
-			t.Errorf("another keyspace: %v", err)
-		}
-		close(hold)
-	})
 }
 
 // costly returns a password hash that declares the given bcrypt cost, encoded as in a request.

@@ -24,6 +24,7 @@ import (
 
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/policy"
 	"metastore.io/metastore/server/store/watch"
 )
 
@@ -65,15 +66,15 @@ func TestMethodWithoutPolicyCannotBeRegistered(t *testing.T) {
 }
 
 func TestZeroPolicyDeniesUnaryInlineAndStreamingCalls(t *testing.T) {
-	rows := map[string]*methodPolicy{
-		pb.Maintenance_Status_FullMethodName: {audit: auditRead},
-		pb.KV_Range_FullMethodName:           {audit: auditRead, inline: decodeInlineRange},
-		pb.KV_RangeStream_FullMethodName:     {audit: auditRead},
-		pb.Cluster_MemberList_FullMethodName: {caller: anyone},
+	rows := map[string]*policy.Row{
+		pb.Maintenance_Status_FullMethodName: {Audit: policy.AuditRead},
+		pb.KV_Range_FullMethodName:           {Audit: policy.AuditRead},
+		pb.KV_RangeStream_FullMethodName:     {Audit: policy.AuditRead},
+		pb.Cluster_MemberList_FullMethodName: {Caller: policy.Anyone},
 	}
-	original := maps.Clone(policyByMethod)
-	maps.Copy(policyByMethod, rows)
-	defer maps.Copy(policyByMethod, original)
+	original := maps.Clone(policy.ByMethod)
+	maps.Copy(policy.ByMethod, rows)
+	defer maps.Copy(policy.ByMethod, original)
 	conn := dial(t, serve(t, Options{}, watch.Options{}).addr)
 	for method := range rows {
 		err := callMethod(t.Context(), conn, method, &pb.RangeRequest{Key: []byte("k")})
@@ -84,19 +85,19 @@ func TestZeroPolicyDeniesUnaryInlineAndStreamingCalls(t *testing.T) {
 func TestPolicyTableMatchesServices(t *testing.T) {
 	s, g := newServerWithTenants(t)
 	s.Register(g)
-	tenant := s.keyspaceRouter.findTenant("a")
-	for name, p := range policyByMethod {
+	tenant := s.findTenant("a")
+	for name, p := range policy.ByMethod {
 		service := g.GetServiceInfo()[path.Dir(name)[1:]]
 		i := slices.IndexFunc(service.Methods, func(m grpc.MethodInfo) bool { return m.Name == path.Base(name) })
 		switch {
 		case i < 0:
 			t.Errorf("%s has a row, but is not registered", name)
-		case p.audit.level == 0:
+		case p.Audit.Level == 0:
 			t.Errorf("%s has no audit rule", name)
-		case p.tenants && tenant.serviceForStreamMethod(name) == nil:
+		case p.Tenants && tenant.target.ServiceOf(name) == nil:
 			t.Errorf("%s allows tenants, but they do not have its service", name)
 		case strings.HasPrefix(name, "/metastore.v1.Usage/"): // any user may call it, for the keys that they may read
-		case strings.HasPrefix(name, "/metastore.") && !p.adminCA:
+		case strings.HasPrefix(name, "/metastore.") && !p.AdminCA:
 			t.Errorf("%s ignores --admin-trusted-ca-file", name)
 		}
 	}
@@ -136,7 +137,7 @@ func TestOnlyPublicMethodsServeAnonymousCallers(t *testing.T) {
 	grant := &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}
 	must[*pb.AuthUserGrantRoleResponse](t)(users.UserGrantRole(ctx, grant))
 	must[*pb.AuthEnableResponse](t)(users.AuthEnable(ctx, &pb.AuthEnableRequest{}))
-	for method := range policyByMethod {
+	for method := range policy.ByMethod {
 		if slices.Contains(skipped, method) {
 			continue
 		}

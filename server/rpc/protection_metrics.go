@@ -3,6 +3,8 @@ package rpc
 import (
 	"cmp"
 	"slices"
+
+	"metastore.io/metastore/server/rpc/audit"
 )
 
 var (
@@ -16,13 +18,13 @@ var (
 		"Total number of compactions that this member started because history was filling a quota.")
 )
 
-func (m *storeMetricsCollector) collectProtectionMetrics(gauge emitGaugeFunc, counter emitCounterFunc) {
-	refused, compactions := m.server.protection.Counts()
+func (m *memberMetricsCollector) collectProtectionMetrics(gauge emitGaugeFunc, counter emitCounterFunc) {
+	refused, compactions := m.server.services.Protection.Counts()
 	counter(descProtectionRefusals, refused)
 	counter(descEarlyCompactions, compactions)
 	var labels [][2]string
-	for _, r := range m.server.protection.Restrictions() {
-		keyspace := cmp.Or(r.Keyspace, defaultKeyspaceName)
+	for _, r := range m.server.services.Protection.Restrictions() {
+		keyspace := cmp.Or(r.Keyspace, audit.DefaultKeyspace)
 		labels = append(labels, [2]string{keyspace, m.server.restrictedPrefixLabel(keyspace, r.Prefix)})
 	}
 	gauge(descRestrictedPrefixCount, float64(len(labels)))

@@ -25,38 +25,37 @@ func TestCanceledReadDoesNotFailBatch(t *testing.T) {
 	}
 	defer conn.Close()
 	kv := pb.NewKVClient(conn)
+	// The server reads a connection in order, so it has seen all earlier requests once it has served this one.
+	flush := func() {
+		must[*pb.RangeResponse](t)(kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true}))
+	}
 	read := func(ctx context.Context) <-chan error {
+		stream := must[grpc.ClientStream](t)(conn.NewStream(ctx, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName))
+		if err := stream.SendMsg(&pb.RangeRequest{Key: []byte("k")}); err != nil {
+			t.Fatal(err)
+		}
+		flush()
 		done := make(chan error, 1)
-		go func() {
-			_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
-			done <- err
-		}()
+		go func() { done <- stream.RecvMsg(new(pb.RangeResponse)) }()
 		return done
 	}
-	next := func(ok func(*readBatch) bool) {
-		t.Helper()
-		eventually(t, func() bool {
-			s.s.readBatcher.mu.Lock()
-			defer s.s.readBatcher.mu.Unlock()
-			return s.s.readBatcher.isServingBatches && ok(s.s.readBatcher.pendingBatch)
-		})
-	}
 	first := read(t.Context())
-	next(func(r *readBatch) bool { return r == nil }) // the read barrier has started
+	eventually(t, func() bool { return s.held.Load() == 1 }) // the read barrier has started
 	ctx, cancel := context.WithCancel(t.Context())
 	impatient := read(ctx)
-	next(func(r *readBatch) bool { return r != nil && len(r.reads) == 1 })
 	cancel()
 	if err := <-impatient; status.Code(err) != codes.Canceled {
 		t.Errorf("the read that was given up: %v", err)
 	}
-	next(func(r *readBatch) bool { return r.activeReadCount == 0 })
+	flush()
 	patient := read(t.Context())
-	next(func(r *readBatch) bool { return len(r.reads) == 2 })
 	close(s.hold)
 	for name, done := range map[string]<-chan error{"the first": first, "the patient": patient} {
 		if err := <-done; err != nil {
 			t.Errorf("%s read: %v", name, err)
 		}
+	}
+	if n := s.held.Load(); n != 2 {
+		t.Errorf("%d read barriers, want one for the first read and one for the other two", n)
 	}
 }

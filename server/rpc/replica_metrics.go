@@ -15,8 +15,8 @@ var (
 		"1 if a replica reports an error, and 0 otherwise.", "keyspace")
 )
 
-func (m *storeMetricsCollector) collectReplicaMetrics(gauge emitGaugeFunc) {
-	all := m.server.replicas.Replicas()
+func (m *memberMetricsCollector) collectReplicaMetrics(gauge emitGaugeFunc) {
+	all := m.server.services.Replicas.Replicas()
 	failing := func(r *metastorepb.Replica) float64 { return boolToFloat(r.Error != "") }
 	slices.SortFunc(all, func(a, b *metastorepb.Replica) int {
 		return cmp.Or(cmp.Compare(failing(b), failing(a)), cmp.Compare(b.LagMillis, a.LagMillis))

@@ -88,7 +88,7 @@ func serveForwardingReplica(t *testing.T, syncedAtUnixMillis int64) forwardingRe
 	go func() { _ = g.Serve(lis) }()
 	t.Cleanup(g.Stop)
 	r := forwardingReplica{serve(t, Options{}, watch.Options{}), source}
-	r.s.replicas = replication.New(replication.Options{})
+	r.s.services.Replicas = replication.New(replication.Options{})
 	t.Cleanup(r.s.Close)
 	r.commit(t, state.NewSetReplicationCommand(&state.Replication{
 		Phase: state.PhaseFollowing, Session: 1, SyncedAtUnixMillis: syncedAtUnixMillis,
@@ -121,7 +121,10 @@ func TestReplicaForwardsRenewalsConcurrentlyAndRespondsInOrder(t *testing.T) {
 		if arrived.Add(1) == leases {
 			close(allArrived)
 		}
-		awaitSent(ctx, allArrived)
+		select {
+		case <-allArrived:
+		case <-ctx.Done():
+		}
 	}
 	r.source.onRenewal.Store(&awaitAll)
 	stream, err := pb.NewLeaseClient(r.conn).LeaseKeepAlive(t.Context())
@@ -161,7 +164,7 @@ func TestReloadingReplicaAuthorizesRenewalsWithTheSourcesKeys(t *testing.T) {
 	r.commit(t, c)
 	r.commit(t, state.NewReplicaDiscardCommand(1, 0, math.MaxInt64, 0))
 	for id, want := range map[int64]error{1: nil, 2: rpctypes.ErrGRPCPermissionDenied} {
-		_, err := r.s.replicas.RenewLease(t.Context(), r.member, auth.Identity{User: "user", Revision: 5}, id)
+		_, err := r.s.services.Replicas.RenewLease(t.Context(), r.member, auth.Identity{User: "user", Revision: 5}, id)
 		if status.Code(err) != status.Code(want) {
 			t.Errorf("lease %d: got %v, want %v", id, err, want)
 		}
@@ -203,7 +206,7 @@ func TestClosedReplicaDoesNotReconnectToItsSource(t *testing.T) {
 	r.s.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if err := r.s.replicas.AwaitCurrentUsers(ctx, r.member); err == nil {
+	if err := r.s.services.Replicas.AwaitCurrentUsers(ctx, r.member); err == nil {
 		t.Error("the replica connected to its source after Close")
 	}
 }

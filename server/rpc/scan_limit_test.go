@@ -1,23 +1,29 @@
 package rpc
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/rpc/access"
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/rpc/service"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
+
+// withSettings is a backend that knows only the settings of its keyspace.
+type withSettings struct {
+	service.Backend
+	info *state.KeyspaceInfo
+}
+
+func (b withSettings) Info() *state.KeyspaceInfo { return b.info }
 
 // A write transaction blocks all other commands while it scans keys, so a tenant may compare and read only a
 // limited number of them. Counts and deletes are not limited, because they need not visit each key.
@@ -28,7 +34,8 @@ func TestTxnScanLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	const perTxn = 100
-	owner, keyspace := &kvServer{Server: s}, &kvServer{Server: s.keyspaceRouter.findTenant("a").server}
+	owner, keyspace := kvOf(s.defaultKeyspace), kvOf(s.findTenant("a").keyspace)
+	maxScannedKeys := int(s.findTenant("a").limits.MaxScannedKeys())
 	put := func(key string) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), Value: []byte("v")}}}
 	}
@@ -87,43 +94,17 @@ type withInfo struct {
 	info *state.KeyspaceInfo
 }
 
-func (w withInfo) BackendFor(*state.Keyspace) Backend { return withSettings{w.b, w.info} }
+func (w withInfo) BackendFor(*state.Keyspace) service.Backend { return withSettings{w.b, w.info} }
 
-// The keys that a write scans, and the size of its response, count toward its keyspace's rate limit.
-func TestTxnReadsCountTowardRateLimit(t *testing.T) {
-	b := newMember(t, watch.Options{})
-	slow := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}
-	s, err := New(b, Options{Keyspaces: withInfo{oneKeyspace{b: b}, slow}, KeyspaceDomains: []string{"example.org"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	call := func(ctx context.Context, method string, r proto.Message) {
-		t.Helper()
-		m := &registeredMethod{
-			methodPolicy: *policyByMethod[method], fullName: method,
-			metrics: s.grpcMetrics.ForMethod("test", grpc.MethodInfo{}),
-		}
-		if _, err := s.serveUnary(ctx, m, r, func(ctx context.Context, r any) (any, error) {
-			return (&kvServer{Server: s}).Put(ctx, r.(*pb.PutRequest))
-		}); err != nil {
-			t.Fatal(err)
-		}
-	}
+// The size of a write's response counts toward its keyspace's rate limit.
+func TestWriteResponsesCountTowardRateLimit(t *testing.T) {
+	s, a := serveLimitedTenant(t)
 	const keys = 100
-	for i := range keys {
-		call(t.Context(), pb.KV_Put_FullMethodName,
-			&pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, access.BytesPerRateLimitToken)})
-	}
-	a := s.keyspaceRouter.findTenant("a")
-	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("k"), RangeEnd: []byte("l")}}, Success: []*pb.RequestOp{
-		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}},
-	}}
-	if got, want := a.server.rateLimitCostBytes(txn), proto.Size(txn)+keys*rateLimitBytesPerScannedKey; got != want {
-		t.Errorf("a transaction that compares %d keys counts as %d bytes, want %d", keys, got, want)
-	}
-	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(":authority", "a.example.org"))
-	call(ctx, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
-	if debt := a.accessPolicy().RangeThrottleDelay(); debt < 29*time.Second {
+	s.fill(t, "k", keys, access.BytesPerRateLimitToken)
+	kv := pb.NewKVClient(dial(t, s.addr, grpc.WithAuthority("a.ks.test")))
+	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
+	must[*pb.DeleteRangeResponse](t)(kv.DeleteRange(t.Context(), all, grpc.MaxCallRecvMsgSize(1<<30)))
+	if debt := a.limits.Policy().RangeThrottleDelay(); debt < 29*time.Second {
 		t.Errorf("after an answer with %d values of %d bytes, a list waits for %v", keys, access.BytesPerRateLimitToken, debt)
 	}
 }

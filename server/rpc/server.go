@@ -1,127 +1,104 @@
 package rpc
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"runtime"
 	"time"
 
-	"metastore.io/metastore/server/rpc/admin"
-	"metastore.io/metastore/server/rpc/budget"
-	"metastore.io/metastore/server/rpc/callmetrics"
-	"metastore.io/metastore/server/rpc/codec"
-	"metastore.io/metastore/server/rpc/grpcserver"
-	"metastore.io/metastore/server/rpc/httpapi"
-	"metastore.io/metastore/server/rpc/intake"
-	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/rpc/protection"
-	"metastore.io/metastore/server/rpc/replication"
-	"metastore.io/metastore/server/rpc/top"
-	"metastore.io/metastore/server/sys/pace"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	_ "google.golang.org/grpc/encoding/gzip" // clients may compress, as with etcd
 	"google.golang.org/grpc/health"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+
+	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/authz"
+	"metastore.io/metastore/server/rpc/budget"
+	"metastore.io/metastore/server/rpc/callmetrics"
+	"metastore.io/metastore/server/rpc/codec"
+	"metastore.io/metastore/server/rpc/dispatch"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/httpapi"
+	"metastore.io/metastore/server/rpc/intake"
+	"metastore.io/metastore/server/rpc/limits"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/recorder"
+	"metastore.io/metastore/server/rpc/replication"
+	"metastore.io/metastore/server/rpc/service"
+	"metastore.io/metastore/server/rpc/top"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/pace"
 )
 
 // maxInFlightProposalBytes limits the total size of the large proposals that are submitted to Raft at a time.
 // A higher limit would not increase write throughput, and would delay small proposals.
 const maxInFlightProposalBytes = 16 << 20
 
-// Server serves the clients of one keyspace.
+// Server serves the clients of all keyspaces of a member.
 type Server struct {
-	// Endpoints serves the HTTP requests. For a tenant, it is created on the first HTTP request (see
-	// tenantAPI.httpHandler).
+	// Endpoints serves the HTTP requests of the default keyspace.
 	*httpapi.Endpoints
+	opts Options
+	// backend is that of the default keyspace, whose Raft group also holds the membership.
+	backend service.Backend
 
-	backend           Backend
-	opts              Options
-	storeMetrics      *storeMetricsCollector
-	requestMetrics    *callmetrics.RequestMetrics
-	codec             *codec.Codec
-	readBatcher       readBatcher
-	grpcMetrics       *callmetrics.GRPCMetrics
-	leaderLossMonitor leaderLossMonitor
-	// jwtClock returns the current time, mainly for signing and verifying JWTs.
-	jwtClock func() time.Time
-	// defragLock is held while a defragmentation runs.
-	defragLock         chan struct{}
-	healthServer       *health.Server
-	healthCheckMetrics httpapi.HealthCheckMetrics
-	// snapshotSemaphore limits the concurrent Snapshot RPCs.
-	snapshotSemaphore chan struct{}
-	// hashLock is held while a Hash or HashKV RPC runs for this keyspace. hashSemaphore is shared by all
-	// keyspaces, and limits how many such RPCs run concurrently on the member.
-	hashLock, hashSemaphore chan struct{}
-	// changeFeedReadSemaphore limits the concurrent change feed reads.
-	changeFeedReadSemaphore chan struct{}
-	// requestMemoryBudget and responseMemoryBudget bound the memory of RPCs across all keyspaces.
-	requestMemoryBudget, responseMemoryBudget *budget.Budget
-	passwordLimiter                           passwordLimiter
-	failedLogins                              *failedLoginLimiter
-	usageLimiter                              *usageLimiter
+	// Each of these is the member-wide state of one subpackage.
+	dispatcher     *dispatch.Dispatcher
+	services       *service.Member
+	authentication *authz.Member
+	tenantLimits   *limits.Member
 
-	// keyspaceRouter routes RPCs to tenant keyspaces. It is set only on the default keyspace's Server, and
-	// only if tenant keyspaces are enabled.
-	keyspaceRouter *keyspaceRouter
-	// intake receives snapshots. It is set whenever keyspaceRouter is.
+	defaultKeyspace *keyspace
+	tenants         tenantCache
+
 	intake *intake.Intake
-	// replicas is shared by all keyspaces. It is nil if tenant keyspaces are disabled.
-	replicas *replication.Manager
-	// protection is shared by all keyspaces.
-	protection *protection.Manager
-	// top is shared by all keyspaces.
-	top *top.Collector
-	// prefixMetrics is used only in the default keyspace.
-	prefixMetrics prefixMetrics
-	// tenantAPI is the tenant that this Server belongs to, or nil for the default keyspace.
-	tenantAPI *tenantAPI
+	// keyspacesService also serves the restores that tenants send to their own endpoints.
+	keyspacesService   *admin.KeyspacesServer
+	healthCheckMetrics httpapi.HealthCheckMetrics
+	prefixMetrics      prefixMetrics
 }
 
-// New creates the Server of the default keyspace. It registers metrics, so each Server needs its own
+// New creates a member's Server, with b as its default keyspace. It registers metrics, so each Server needs its own
 // registry.
-func New(b Backend, o Options) (*Server, error) {
-	s := &Server{
-		backend: b, opts: o.withDefaults(), jwtClock: time.Now, healthServer: health.NewServer(), codec: codec.New(),
-		passwordLimiter: newPasswordLimiter(), failedLogins: newFailedLoginLimiter(),
-		usageLimiter:       newUsageLimiter(),
-		top:                new(top.Collector),
-		healthCheckMetrics: httpapi.NewHealthCheckMetrics(), requestMetrics: callmetrics.NewRequestMetrics(),
-		grpcMetrics: callmetrics.NewGRPCMetrics(o.EnableLatencyHistograms),
-		defragLock:  make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots),
-		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes),
-		changeFeedReadSemaphore: make(chan struct{}, maxConcurrentChangeFeedReads),
-	}
-	s.requestMemoryBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))),
-		s.opts.RequestBudgetBytes, nil)
-	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, pace.NewForResourceHolder)
-	s.leaderLossMonitor, s.readBatcher.server = leaderLossMonitor{backend: b, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
-	s.protection = s.newQuotaProtection()
+func New(b service.Backend, o Options) (*Server, error) {
+	o = o.withDefaults()
+	s := &Server{opts: o, backend: b, healthCheckMetrics: httpapi.NewHealthCheckMetrics()}
 	s.prefixMetrics.scraped = make(chan struct{}, 1)
-	s.storeMetrics, s.Endpoints = &storeMetricsCollector{server: s}, s.newHTTPEndpoints(s.opts.MetricsRegistry)
-	if err := s.opts.MetricsRegistry.Register(s.storeMetrics); err != nil {
-		return nil, fmt.Errorf("register store metrics: %w", err)
+	s.tenants.byOriginalID = map[state.KeyspaceID]*tenant{}
+	s.intake = s.newIntake()
+	s.services = s.newServices()
+	grpcMetrics := callmetrics.NewGRPCMetrics(o.EnableLatencyHistograms)
+	s.dispatcher = s.newDispatcher(grpcMetrics)
+	s.authentication = &authz.Member{
+		Options:             o.Auth,
+		IsTrustedClientCA:   o.IsTrustedClientCA,
+		HasAdminCertificate: o.HasAdminCertificate,
+		Now:                 time.Now,
 	}
-	if err := s.grpcMetrics.Register(s.opts.MetricsRegistry); err != nil {
-		return nil, fmt.Errorf("register gRPC metrics: %w", err)
+	authorizer := authz.New(s.authentication, b)
+	s.tenantLimits = &limits.Member{
+		QuotaBytes:    o.QuotaBytes,
+		MaxTxnOps:     o.MaxTxnOps,
+		ClientCAs:     access.NewCATracker(o.IsTrustedClientCA),
+		ClusterAdmins: authorizer,
 	}
-	if err := s.requestMetrics.Register(s.opts.MetricsRegistry); err != nil {
-		return nil, fmt.Errorf("register request metrics: %w", err)
+	s.defaultKeyspace = s.newKeyspace(b, authorizer, limits.NewDefault(o.QuotaBytes), fullView{s}, o.MetricsRegistry)
+	s.Endpoints = s.defaultKeyspace.endpoints
+	s.keyspacesService = admin.NewKeyspacesServer(s.adminOptions())
+	if s.servesTenants() {
+		s.services.Replicas = replication.New(replication.Options{Options: s.adminOptions(), LeaderChanged: b.LeaderChanged, Logger: o.Logger})
 	}
-	if err := s.healthCheckMetrics.Register(s.opts.MetricsRegistry); err != nil {
-		return nil, fmt.Errorf("register health check metrics: %w", err)
-	}
-	if err := s.opts.MetricsRegistry.Register(newAuditDropsMetric(s.opts.AuditLog)); err != nil {
-		return nil, fmt.Errorf("register audit metrics: %w", err)
-	}
-	if s.opts.Keyspaces != nil {
-		s.intake = s.newIntake()
-		s.keyspaceRouter = newKeyspaceRouter(s)
-		s.replicas = replication.New(replication.Options{Options: s.adminOptions(), LeaderChanged: b.LeaderChanged, Logger: s.opts.Logger})
+	if err := errors.Join(
+		o.MetricsRegistry.Register(&memberMetricsCollector{server: s}),
+		o.MetricsRegistry.Register(newAuditDropsMetric(o.AuditLog)),
+		grpcMetrics.Register(o.MetricsRegistry),
+		s.services.RequestMetrics.Register(o.MetricsRegistry),
+		s.healthCheckMetrics.Register(o.MetricsRegistry),
+	); err != nil {
+		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	s.setHealthStatus(true, "")
 	return s, nil
@@ -132,60 +109,99 @@ func New(b Backend, o Options) (*Server, error) {
 func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver.Options {
 	return grpcserver.Options{
 		Credentials:                c,
-		Codec:                      s.codec,
-		MaxRecvMessageBytes:        s.opts.MaxRequestBytes + requestOverheadBytes,
+		Codec:                      s.services.Codec,
+		MaxRecvMessageBytes:        s.services.MaxMessageBytes,
 		MaxConcurrentStreams:       s.opts.MaxConcurrentStreams,
 		KeepaliveEnforcement:       keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
 		Keepalive:                  keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
 		MaxInlineRequestBytes:      budget.MaxBudgetExemptBytes,
 		MaxUnbudgetedResponseBytes: s.opts.ResponseBudgetBytes / 4,
-		ConfigureMethod:            s.configureMethod,
+		ConfigureMethod: func(d grpcserver.MethodDesc) grpcserver.MethodOptions {
+			return s.dispatcher.ConfigureMethod(s.defaultKeyspace.target, d)
+		},
 	}
 }
 
 // Register registers all services with g, which must have been created with TransportOptions.
 func (s *Server) Register(g *grpcserver.Server) {
-	s.registerKeyspaceServices(g)
+	s.defaultKeyspace.services.Register(g)
 	metastorepb.RegisterUpgradesServer(g, admin.NewUpgradesServer(s.adminOptions()))
-	if s.keyspaceRouter != nil {
-		metastorepb.RegisterKeyspacesServer(g, s.keyspaceRouter.keyspacesService)
-		metastorepb.RegisterReplicasServer(g, s.replicas.Service())
+	if s.servesTenants() {
+		metastorepb.RegisterKeyspacesServer(g, s.keyspacesService)
+		metastorepb.RegisterReplicasServer(g, s.services.Replicas.Service())
 		metastorepb.RegisterGroupsServer(g, admin.NewGroupsServer(s.adminOptions()))
 	}
 }
 
-// registerKeyspaceServices registers the services that every keyspace offers.
-func (s *Server) registerKeyspaceServices(g grpc.ServiceRegistrar) {
-	pb.RegisterKVServer(g, &kvServer{Server: s})
-	pb.RegisterWatchServer(g, &watchServer{Server: s})
-	pb.RegisterLeaseServer(g, &leaseServer{Server: s})
-	pb.RegisterClusterServer(g, &clusterServer{Server: s})
-	pb.RegisterMaintenanceServer(g, &maintenanceServer{Server: s})
-	pb.RegisterAuthServer(g, &authServer{Server: s})
-	v3lockpb.RegisterLockServer(g, &lockServer{Server: s})
-	v3electionpb.RegisterElectionServer(g, &electionServer{Server: s})
-	metastorepb.RegisterChangesServer(g, &changesServer{Server: s})
-	metastorepb.RegisterUsageServer(g, &usageServer{Server: s})
-	metastorepb.RegisterFencesServer(g, &fencesServer{Server: s})
-	metastorepb.RegisterTopServer(g, &topServer{Server: s})
-	healthpb.RegisterHealthServer(g, s.healthServer)
+// ServePeerTop serves another member's Options.CallPeerTop.
+func (s *Server) ServePeerTop(ctx context.Context, request []byte) ([]byte, error) {
+	return s.services.Top.ServePeer(ctx, request)
 }
 
-// newResponseHeader returns a response header without a revision.
-func (s *Server) newResponseHeader() *pb.ResponseHeader {
-	st := s.backend.Status()
-	return &pb.ResponseHeader{ClusterId: st.ClusterID, MemberId: st.ID, RaftTerm: st.Term}
+// RunReplicas makes this member's replicas follow their sources, until ctx is canceled.
+func (s *Server) RunReplicas(ctx context.Context) { s.services.Replicas.Run(ctx) }
+
+// Close closes the connections to the sources of replicas. Call it after the last RPC has ended.
+func (s *Server) Close() { s.services.Replicas.Close() }
+
+func (s *Server) servesTenants() bool { return s.opts.Keyspaces != nil }
+
+// engineSize returns the space usage of all storage engines, which only the default keyspace reports.
+func (s *Server) engineSize() engine.SpaceUsage { return s.backend.Keyspace().Size() }
+
+func (s *Server) newServices() *service.Member {
+	o := &s.opts
+	samples := new(top.Collector)
+	inFlightBytes := min(o.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(o.MaxRequestBytes)))
+	return service.NewMember(service.Options{
+		EtcdVersion:            EtcdVersion,
+		Auth:                   o.Auth,
+		MaxRequestBytes:        o.MaxRequestBytes,
+		MaxMessageBytes:        o.MaxRequestBytes + requestOverheadBytes,
+		MaxTxnOps:              o.MaxTxnOps,
+		MaxWriteResponseBytes:  o.MaxWriteResponseBytes,
+		MaxRangeResponseBytes:  o.MaxRangeResponseBytes,
+		MinLeaseTTLSeconds:     o.MinLeaseTTLSeconds,
+		QuotaBytes:             o.QuotaBytes,
+		ClusterStartUnixMillis: o.ClusterStartUnixMillis,
+		CallPeerTop:            o.CallPeerTop,
+		EngineSize:             s.engineSize,
+		RequestBudget:          budget.New(inFlightBytes, o.RequestBudgetBytes, nil),
+		ResponseBudget:         budget.New(o.ResponseBudgetBytes, o.ResponseBudgetBytes, pace.NewForResourceHolder),
+		PasswordSemaphore:      make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
+		Codec:                  codec.New(),
+		Health:                 health.NewServer(),
+		Protection:             s.newQuotaProtection(),
+		RequestMetrics:         callmetrics.NewRequestMetrics(),
+		Recorder:               recorder.New(recorder.Options{AuditLog: o.AuditLog, Logger: o.Logger, Top: samples}),
+		Top:                    samples,
+		Logger:                 o.Logger,
+	})
 }
 
-// newResponseHeaderAt returns a response header with the given revision.
-func (s *Server) newResponseHeaderAt(rev int64) *pb.ResponseHeader {
-	h := s.newResponseHeader()
-	h.Revision = rev
-	return h
-}
-
-// fillResponseHeader sets the cluster ID, member ID and Raft term, which the state machine does not know.
-func (s *Server) fillResponseHeader(h *pb.ResponseHeader) {
-	st := s.backend.Status()
-	h.ClusterId, h.MemberId, h.RaftTerm = st.ClusterID, st.ID, st.Term
+func (s *Server) newDispatcher(grpcMetrics *callmetrics.GRPCMetrics) *dispatch.Dispatcher {
+	o := dispatch.Options{
+		KeyspaceDomains:      s.opts.KeyspaceDomains,
+		DefaultKeyspaceHosts: s.opts.DefaultKeyspaceHosts,
+		RejectUnknownHosts:   s.opts.RejectUnknownHosts,
+		HasTenants:           s.opts.HasTenants,
+		LeaderLossTimeout:    s.opts.LeaderLossTimeout,
+		SlowRequestThreshold: s.opts.SlowRequestThreshold,
+		Codec:                s.services.Codec,
+		ResponseBudget:       s.services.ResponseBudget,
+		GRPCMetrics:          grpcMetrics,
+		RequestMetrics:       s.services.RequestMetrics,
+		Recorder:             s.services.Recorder,
+		Logger:               s.opts.Logger,
+	}
+	if s.servesTenants() {
+		o.ResolveTenant = func(ctx context.Context, name string) (*dispatch.Keyspace, error) {
+			t, err := s.resolveTenant(ctx, name)
+			if err != nil {
+				return nil, err
+			}
+			return t.target, nil
+		}
+	}
+	return dispatch.New(o)
 }

@@ -13,15 +13,15 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/raftgroup"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
+
+	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/store/watch"
 )
 
 func TestLeases(t *testing.T) {
@@ -179,7 +179,7 @@ func TestHTTP(t *testing.T) {
 	check("/livez", 200, "ok")
 	b.setFail(nil)
 
-	ms := &maintenanceServer{Server: s}
+	ms := maintenanceOf(s.defaultKeyspace)
 	for _, kind := range []pb.AlarmType{pb.AlarmType_NOSPACE, pb.AlarmType_CORRUPT} {
 		_, err := ms.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: testMember, Alarm: kind})
 		if err != nil {

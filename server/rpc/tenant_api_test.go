@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/service"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
 )
@@ -22,7 +23,7 @@ type limitedKeyspace struct{ oneKeyspace }
 
 func (l *limitedKeyspace) FindKeyspace(string) *state.Keyspace { return l.b.Keyspace() }
 
-func (l *limitedKeyspace) BackendFor(*state.Keyspace) Backend {
+func (l *limitedKeyspace) BackendFor(*state.Keyspace) service.Backend {
 	return limitedMember{l.b, &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1, MaxWatchers: 1}}}
 }
 
@@ -33,22 +34,22 @@ type limitedMember struct {
 
 func (l limitedMember) Info() *state.KeyspaceInfo { return l.info }
 
-func serveLimitedTenant(t *testing.T) (*testServer, *tenantAPI) {
+func serveLimitedTenant(t *testing.T) (*testServer, *tenant) {
 	t.Helper()
 	keyspaces := &limitedKeyspace{}
 	s := serve(t, Options{Keyspaces: keyspaces, KeyspaceDomains: []string{"ks.test"}}, watch.Options{})
 	keyspaces.b = s.member
 	must[state.FeatureLevel](t)(s.FinishUpgrade(t.Context()))
-	return s, s.s.keyspaceRouter.findTenant("a")
+	return s, s.s.findTenant("a")
 }
 
 // exhaustRateLimits makes the tenant's next request fail, and its next stream message wait for an hour.
-func exhaustRateLimits(a *tenantAPI) {
+func exhaustRateLimits(a *tenant) {
 	for range 3600 {
-		a.accessPolicy().ReserveStreamMessageToken()
+		a.limits.Policy().ReserveStreamMessageToken()
 	}
 	for err := error(nil); err == nil; {
-		_, _, err = a.accessPolicy().ReserveRequestTokens(0)
+		_, _, err = a.limits.Policy().ReserveRequestTokens(0)
 	}
 }
 
@@ -57,7 +58,7 @@ func TestAdministratorIsExemptFromTenantLimits(t *testing.T) {
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(t.Context(), metastorepb.KeyspaceHeader, "a"), 20*time.Second)
 	defer cancel()
 	exhaustRateLimits(a)
-	a.server.snapshotSemaphore <- struct{}{}
+	a.limits.SnapshotSemaphore(t.Context()) <- struct{}{}
 
 	kv, key := pb.NewKVClient(s.conn), []byte("k")
 	must[*pb.PutResponse](t)(kv.Put(ctx, &pb.PutRequest{Key: key, Value: make([]byte, 1<<20)}))
@@ -66,7 +67,7 @@ func TestAdministratorIsExemptFromTenantLimits(t *testing.T) {
 	for err := error(nil); err == nil; {
 		_, err = chunks.Recv()
 	}
-	if n, debt := a.rejectedRequestCount.Load(), a.accessPolicy().RangeThrottleDelay(); n > 0 || debt > 0 {
+	if n, debt := a.limits.RejectedRequestCount.Load(), a.limits.Policy().RangeThrottleDelay(); n > 0 || debt > 0 {
 		t.Errorf("%d requests were rejected, and the tenant's lists must wait for %v", n, debt)
 	}
 
@@ -82,12 +83,12 @@ func TestAdministratorIsExemptFromTenantLimits(t *testing.T) {
 		}
 	}
 	createWatcher()
-	if !a.admitWatcher(t.Context()) {
+	if !a.limits.AdmitWatcher(t.Context()) {
 		t.Error("the administrator has used up the tenant's watchers")
 	}
 	own := s.hub.NewStream()
 	defer own.Close()
-	if err := own.CreateWatcher(ctx, watch.CreateRequest{Key: key}); err != nil || a.admitWatcher(t.Context()) {
+	if err := own.CreateWatcher(ctx, watch.CreateRequest{Key: key}); err != nil || a.limits.AdmitWatcher(t.Context()) {
 		t.Fatalf("the tenant is not at its watcher limit: %v", err)
 	}
 	createWatcher()
@@ -118,7 +119,7 @@ func TestReplicaOfBusyTenantChangesItsFence(t *testing.T) {
 
 	// Fences are Raft entries, so they have a limit too.
 	for range 10_000 {
-		if _, err := a.accessPolicy().ReserveReplicaControlToken(); err != nil {
+		if _, err := a.limits.Policy().ReserveReplicaControlToken(); err != nil {
 			return
 		}
 	}

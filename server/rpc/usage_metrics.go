@@ -7,7 +7,9 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/rpc/audit"
+	"metastore.io/metastore/server/rpc/call"
+	"metastore.io/metastore/server/rpc/service"
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/usage"
@@ -58,11 +60,11 @@ func (s *Server) RunPrefixMetrics(ctx context.Context) {
 			return
 		case <-s.prefixMetrics.scraped:
 		}
-		worked, _ := runPaced(ctx, func(pause func() error) error {
+		worked, _ := service.RunPaced(ctx, func(pause func() error) error {
 			s.updatePrefixMetrics(pause)
 			return nil
 		})
-		if sleepWithContext(ctx, metricScanRestFactor*worked) != nil {
+		if call.Sleep(ctx, metricScanRestFactor*worked) != nil {
 			return
 		}
 	}
@@ -72,7 +74,7 @@ func (s *Server) RunPrefixMetrics(ctx context.Context) {
 // loading a snapshot, has no series until the next scan.
 func (s *Server) updatePrefixMetrics(pause func() error) {
 	last, next := s.prefixMetrics.load(), map[string]scannedPrefixes{}
-	for _, name := range append(s.nearlyFullTenants(), defaultKeyspaceName) {
+	for _, name := range append(s.nearlyFullTenants(), audit.DefaultKeyspace) {
 		k := s.keyspaceWithPublicPrefixes(name)
 		if k == nil {
 			continue
@@ -82,7 +84,7 @@ func (s *Server) updatePrefixMetrics(pause func() error) {
 		if last[name].version == version {
 			next[name] = last[name]
 		} else if rows, err := scanMetricPrefixes(kv, pause); err == nil {
-			if name != defaultKeyspaceName {
+			if name != audit.DefaultKeyspace {
 				rows = rows[:min(len(rows), 1)]
 			}
 			next[name] = scannedPrefixes{version, rows}
@@ -100,23 +102,7 @@ func (p *prefixMetrics) load() map[string]scannedPrefixes {
 
 // nearlyFullTenants returns the names of the fullest tenant keyspaces.
 func (s *Server) nearlyFullTenants() (names []string) {
-	if s.keyspaceRouter == nil {
-		return nil
-	}
-	var full []keyspaceUsage
-	for _, k := range s.opts.Keyspaces.Keyspaces() {
-		if !k.IsServable() {
-			continue
-		}
-		info := s.opts.Keyspaces.CatalogEntry(k)
-		u := keyspaceUsage{
-			name: info.Name, sizeBytes: k.Size().QuotaUsageBytes(),
-			quotaBytes: access.EffectiveQuotaBytes(info.Settings, s.opts.QuotaBytes),
-		}
-		if u.quotaUtilization() >= minTenantQuotaUtilization {
-			full = append(full, u)
-		}
-	}
+	full := slices.DeleteFunc(s.tenantUsage(), func(u keyspaceUsage) bool { return u.quotaUtilization() < minTenantQuotaUtilization })
 	slices.SortFunc(full, func(a, b keyspaceUsage) int { return cmp.Compare(b.quotaUtilization(), a.quotaUtilization()) })
 	for _, u := range full[:min(len(full), topKeyspacesPerRanking)] {
 		names = append(names, u.name)
@@ -127,7 +113,7 @@ func (s *Server) nearlyFullTenants() (names []string) {
 // keyspaceWithPublicPrefixes returns the named keyspace if metrics may show its prefixes, and otherwise nil.
 func (s *Server) keyspaceWithPublicPrefixes(name string) *state.Keyspace {
 	k := s.backend.Keyspace()
-	if name != defaultKeyspaceName {
+	if name != audit.DefaultKeyspace {
 		k = s.opts.Keyspaces.FindKeyspace(name)
 	}
 	if k == nil || !k.IsServable() || k.Auth().Enabled() {
@@ -167,7 +153,7 @@ func (s *Server) restrictedPrefixLabel(keyspace, prefix string) string {
 	return usage.Printable(string(metricPrefix([]byte(prefix))))
 }
 
-func (m *storeMetricsCollector) collectPrefixMetrics(gauge emitGaugeFunc) {
+func (m *memberMetricsCollector) collectPrefixMetrics(gauge emitGaugeFunc) {
 	for name, scanned := range m.server.prefixMetrics.load() {
 		if m.server.keyspaceWithPublicPrefixes(name) != nil { // authentication may have been enabled since the scan
 			for _, row := range scanned.rows {

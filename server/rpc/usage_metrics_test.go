@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"metastore.io/metastore/server/rpc/audit"
 	"metastore.io/metastore/server/store/auth"
 )
 
@@ -35,8 +36,8 @@ func TestPrefixMetricsRevealOnlyLargeShallowPrefixes(t *testing.T) {
 	a.s.updatePrefixMetrics(noPause)
 	wantSeries(`prefix="/r/\\xff/"`, `prefix="/r/g/w/"`)
 
-	firstRow := &a.s.prefixMetrics.load()[defaultKeyspaceName].rows[0]
-	if a.s.updatePrefixMetrics(noPause); &a.s.prefixMetrics.load()[defaultKeyspaceName].rows[0] != firstRow {
+	firstRow := &a.s.prefixMetrics.load()[audit.DefaultKeyspace].rows[0]
+	if a.s.updatePrefixMetrics(noPause); &a.s.prefixMetrics.load()[audit.DefaultKeyspace].rows[0] != firstRow {
 		t.Error("an unchanged store was scanned again")
 	}
 	must[*pb.PutResponse](t)(a.kv.Put(t.Context(), &pb.PutRequest{Key: []byte("/s/x"), Value: make([]byte, 5000)}))
@@ -45,7 +46,7 @@ func TestPrefixMetricsRevealOnlyLargeShallowPrefixes(t *testing.T) {
 
 	must[*pb.AuthEnableResponse](t)(a.auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{}))
 	wantSeries()
-	if label := a.s.restrictedPrefixLabel(defaultKeyspaceName, "/r/"); label != "" {
+	if label := a.s.restrictedPrefixLabel(audit.DefaultKeyspace, "/r/"); label != "" {
 		t.Errorf("a restricted prefix is shown as %q", label)
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -60,30 +58,4 @@ func TestUsageCoversOnlyReadableKeysEvenWithoutLeaderOrSpace(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "at most 1000") {
 		t.Errorf("a limit that is too high: %v", err)
 	}
-}
-
-func TestTenantRestsBetweenUsageScansAndDelaysNobodyElse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		base := newUsageLimiter()
-		a, b := base.newTenantLimiter(), base.newTenantLimiter()
-		waitOf := func(l *usageLimiter, isTenant bool) (waited time.Duration) {
-			start := time.Now()
-			_ = l.run(t.Context(), isTenant, func(func() error) error {
-				waited = time.Since(start)
-				time.Sleep(time.Second)
-				return context.Canceled
-			})
-			return waited
-		}
-		waitOf(a, true)
-		second := make(chan time.Duration)
-		go func() { second <- waitOf(a, true) }()
-		synctest.Wait()
-		if other, admin := waitOf(b, true), waitOf(a, false); other != 0 || admin != 0 {
-			t.Errorf("another tenant waits for %v, and an administrator for %v", other, admin)
-		}
-		if got := <-second; got != tenantScanRestFactor*time.Second {
-			t.Errorf("the second scan waits for %v", got)
-		}
-	})
 }

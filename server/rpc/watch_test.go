@@ -8,11 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/raft/raftgroup"
-	"metastore.io/metastore/server/store/auth"
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,6 +17,11 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 func putCommand(t *testing.T, key, value string) state.Command {

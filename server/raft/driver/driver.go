@@ -1,6 +1,6 @@
 // Package driver runs the Raft groups of a member. Package raftgroup contains the Raft logic but no goroutines
 // or timers; a Driver supplies both for one group, and moves work between the Raft group, the WAL, the state
-// machine and the peer transport. Package node creates the drivers, package rpc sends them requests, and
+// machine and the peer transport. Package node creates the drivers, package service sends them requests, and
 // package peer delivers Raft messages to them.
 //
 // A Driver guarantees that

@@ -3,7 +3,7 @@
 // A Policy is a keyspace's settings with defaults filled in. It rate-limits requests and checks client
 // certificates. The package reads no store state, and its errors can be returned to clients as they are.
 //
-// Package rpc caches the Policy of each keyspace and replaces it when the settings change. The default
+// Package limits caches the Policy of each keyspace and replaces it when the settings change. The default
 // keyspace has no Policy.
 package access
 

@@ -86,7 +86,7 @@ type TenantServer interface {
 	ExportSnapshot(ctx context.Context, recheck func() error, send func(chunk []byte, remaining int64) error) error
 }
 
-// Backend is the local replica of one keyspace. It is a subset of rpc.Backend, which documents the
+// Backend is the local replica of one keyspace. It is a subset of service.Backend, which documents the
 // methods.
 type Backend interface {
 	Propose(ctx context.Context, c state.Command) (r state.CommandResult, term uint64, err error)

@@ -4,5 +4,5 @@
 // or fails, entries are dropped and counted. Failing the requests instead would let a full log disk stop a control
 // plane. A line such as {"time":"...","dropped":3} then reports the gap.
 //
-// Package rpc decides which level a request has, and describes it.
+// Package recorder decides which level a request has, and describes it.
 package audit

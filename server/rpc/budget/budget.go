@@ -3,7 +3,7 @@
 // A Budget counts the in-flight bytes of all clients. Each RPC holds a Reservation, which grows as the RPC
 // reads data and blocks while the Budget is exhausted.
 //
-// Package rpc uses one Budget for requests and another for responses.
+// Package service uses one Budget for requests and another for responses.
 package budget
 
 import (

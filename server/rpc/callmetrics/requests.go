@@ -1,7 +1,7 @@
 // Package callmetrics records the per-RPC metrics.
 //
 // RequestMetrics holds etcd's request metrics, and GRPCMetrics holds the gRPC server metrics. Names, labels
-// and buckets match etcd's. Package rpc registers both and updates them for each request. The store's
+// and buckets match etcd's. Package rpc registers both, and each request updates them. The store's
 // metrics, which are read at scrape time, are in package rpc.
 package callmetrics
 

@@ -4,7 +4,7 @@
 // and watch events that are already encoded are sent without re-encoding. It also counts the bytes sent and
 // received, and releases the memory reservation of a large response once the response has been sent.
 //
-// Package rpc passes the codec to grpcserver, and builds the responses that use the fast paths.
+// Package rpc passes the codec to grpcserver, and package service builds the responses that use the fast paths.
 package codec
 
 import (

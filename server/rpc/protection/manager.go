@@ -19,7 +19,7 @@ const (
 	tenantCheckTicks = 5
 )
 
-// Keyspace is this member's replica of a keyspace; see rpc.Backend.
+// Keyspace is this member's replica of a keyspace; see service.Backend.
 type Keyspace interface {
 	Propose(ctx context.Context, c state.Command) (r state.CommandResult, term uint64, err error)
 	Keyspace() *state.Keyspace

@@ -1,6 +1,6 @@
 // Package requests validates client requests and computes their quota cost.
 //
-// Package rpc calls it before serving or proposing a request. The functions have no side effects, and their
+// Package service calls it before serving or proposing a request. The functions have no side effects, and their
 // errors use etcd's texts and can be returned to clients as they are.
 package requests
 

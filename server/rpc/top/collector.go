@@ -1,6 +1,6 @@
 // Package top samples a cluster's load by prefix, client and keyspace, for `metastore top`.
 //
-// Package rpc reports requests to each member's Collector, which counts only while a sample is being taken, and in
+// Package recorder reports requests to each member's Collector, which counts only while a sample is being taken, and in
 // bounded tables. The member that a client asks samples itself and its peers concurrently, and merges the tables.
 package top
 

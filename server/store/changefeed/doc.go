@@ -13,7 +13,7 @@
 // an old state.
 //
 // A Cursor tracks the responses and builds the next request. A Replayer also retains their rows and produces
-// snapshots. Package rpc calls ReadChanges; package backup stores the responses and replays them. This
+// snapshots. Package service calls ReadChanges; package backup stores the responses and replays them. This
 // package starts no goroutines and does not read the clock.
 package changefeed
 

@@ -1,5 +1,5 @@
 // Package watch delivers the events of committed revisions to watchers. The Raft driver publishes events to a
-// Hub, and package rpc opens one Stream per client. The package does not depend on gRPC.
+// Hub, and package service opens one Stream per client. The package does not depend on gRPC.
 //
 // A watcher receives every matching event from its start revision onward exactly once and in order, and no
 // revision is split across responses, until the watcher is canceled or its next revision is compacted. The
