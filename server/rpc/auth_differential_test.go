@@ -338,7 +338,13 @@ func (d *authComparison) manage(as string) {
 		if d.chance(50) {
 			callBoth[*pb.AuthEnableRequest, *pb.AuthEnableResponse](d, as, pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}, nil)
 		} else if d.chance(50) {
-			callBoth[*pb.AuthDisableRequest, *pb.AuthDisableResponse](d, as, pb.Auth_AuthDisable_FullMethodName, &pb.AuthDisableRequest{}, nil)
+			callBoth[*pb.AuthDisableRequest, *pb.AuthDisableResponse](
+				d,
+				as,
+				pb.Auth_AuthDisable_FullMethodName,
+				&pb.AuthDisableRequest{},
+				nil,
+			)
 		}
 	}
 }

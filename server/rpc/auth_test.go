@@ -230,7 +230,12 @@ func TestPermissionsAreCheckedAgain(t *testing.T) {
 	if _, err := a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if authz, err = a.s.defaultKeyspace.authorizer.AuthorizeRange(t.Context(), []byte("a"), nil); err != nil || authz.RecheckAuthRevision() != nil {
+	if authz, err = a.s.defaultKeyspace.authorizer.AuthorizeRange(
+		t.Context(),
+		[]byte("a"),
+		nil,
+	); err != nil ||
+		authz.RecheckAuthRevision() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{}); err != nil {

@@ -39,7 +39,12 @@ func TestStartingReplicaIsBackedUpOnlyWithData(t *testing.T) {
 			propose(id, state.NewSetReplicationCommand(starting, 0))
 		}
 
-		err := s.defaultKeyspace.services.SendSnapshot(t.Context(), make(chan struct{}, 1), always, func([]byte, int64) error { return nil })
+		err := s.defaultKeyspace.services.SendSnapshot(
+			t.Context(),
+			make(chan struct{}, 1),
+			always,
+			func([]byte, int64) error { return nil },
+		)
 		if c.isBackedUp && err != nil || !c.isBackedUp && !errors.Is(err, rpcerr.ToGRPC(state.ErrFirstLoad)) {
 			t.Errorf("%s: the snapshot returned %v", name, err)
 		}

@@ -25,7 +25,13 @@ type keyspaceLimits interface {
 }
 
 // newKeyspace builds the API of a keyspace. Its HTTP endpoints expose the registry, to which it adds its metrics.
-func (s *Server) newKeyspace(b service.Backend, a *authz.Authorizer, l keyspaceLimits, v service.ClusterView, r *prometheus.Registry) *keyspace {
+func (s *Server) newKeyspace(
+	b service.Backend,
+	a *authz.Authorizer,
+	l keyspaceLimits,
+	v service.ClusterView,
+	r *prometheus.Registry,
+) *keyspace {
 	k := &keyspace{
 		backend:    b,
 		authorizer: a,

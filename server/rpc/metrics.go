@@ -165,7 +165,8 @@ func (m *storeMetricsCollector) collectStoreMetrics(gauge emitGaugeFunc) {
 }
 
 func (m *memberMetricsCollector) collectMemberMetrics(gauge emitGaugeFunc) {
-	self, machine := formatHexID(m.server.backend.Status().ID), m.server.backend.Keyspace()
+	self := formatHexID(m.server.backend.Status().ID)
+	machine := m.server.backend.Keyspace()
 	gauge(descServerID, 1, self)
 	if v := machine.ClusterVersion(); v != "" {
 		gauge(descClusterVersion, 1, version.Cluster(v)) // the label holds only the major and minor version

@@ -89,7 +89,9 @@ func New(b service.Backend, o Options) (*Server, error) {
 	s.Endpoints = s.defaultKeyspace.endpoints
 	s.keyspacesService = admin.NewKeyspacesServer(s.adminOptions())
 	if s.servesTenants() {
-		s.services.Replicas = replication.New(replication.Options{Options: s.adminOptions(), LeaderChanged: b.LeaderChanged, Logger: o.Logger})
+		s.services.Replicas = replication.New(
+			replication.Options{Options: s.adminOptions(), LeaderChanged: b.LeaderChanged, Logger: o.Logger},
+		)
 	}
 	if err := errors.Join(
 		o.MetricsRegistry.Register(&memberMetricsCollector{server: s}),

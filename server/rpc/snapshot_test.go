@@ -70,7 +70,12 @@ func TestSnapshotOfClosedEngine(t *testing.T) {
 		}
 	}
 	closeEngine := sync.OnceValue(s.m.Close)
-	err := s.s.defaultKeyspace.services.SendSnapshot(t.Context(), make(chan struct{}, 1), always, func([]byte, int64) error { return closeEngine() })
+	err := s.s.defaultKeyspace.services.SendSnapshot(
+		t.Context(),
+		make(chan struct{}, 1),
+		always,
+		func([]byte, int64) error { return closeEngine() },
+	)
 	if status.Code(err) != codes.Unavailable {
 		t.Errorf("got %v", err)
 	}

@@ -73,7 +73,8 @@ func (s *Server) RunPrefixMetrics(ctx context.Context) {
 // updatePrefixMetrics scans the keyspaces that have changed. One that cannot be scanned, such as a replica that is
 // loading a snapshot, has no series until the next scan.
 func (s *Server) updatePrefixMetrics(pause func() error) {
-	last, next := s.prefixMetrics.load(), map[string]scannedPrefixes{}
+	last := s.prefixMetrics.load()
+	next := map[string]scannedPrefixes{}
 	for _, name := range append(s.nearlyFullTenants(), audit.DefaultKeyspace) {
 		k := s.keyspaceWithPublicPrefixes(name)
 		if k == nil {

@@ -33,10 +33,13 @@ func (c *callerIdentityCache) resolveIdentity(identity auth.Identity, err error,
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	expired := errors.Is(err, auth.ErrInvalidToken)
+	isCachedUser := err == nil && identity.User == c.userName
+	mayFallBack := expired || isCachedUser
 	switch {
 	case err == nil && identity.User != "" && identity.Revision == users.Revision():
-		c.userName, c.userAccount = identity.User, users.SnapshotUser(identity.User)
-	case (expired || err == nil && identity.User == c.userName) && users.IsUserSnapshotCurrent(c.userAccount):
+		c.userName = identity.User
+		c.userAccount = users.SnapshotUser(identity.User)
+	case mayFallBack && users.IsUserSnapshotCurrent(c.userAccount):
 		return auth.Identity{User: c.userName, Revision: users.Revision()}, nil
 	}
 	return identity, err

@@ -40,7 +40,8 @@ func decodeInlineRange(request []byte, reusable any) (proto.Message, []byte, err
 }
 
 func decodeInlinePut(request []byte, _ any) (proto.Message, []byte, error) {
-	r, encoded := new(pb.PutRequest), bytes.Clone(request)
+	r := new(pb.PutRequest)
+	encoded := bytes.Clone(request)
 	return r, encoded, fastpb.DecodePut(encoded, r)
 }
 

@@ -104,7 +104,8 @@ func (b *ReadBatcher) takePendingBatch() (context.Context, *readBatch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	batch := b.pendingBatch
-	b.pendingBatch, b.isServingBatches = nil, batch != nil
+	b.pendingBatch = nil
+	b.isServingBatches = batch != nil
 	if batch == nil {
 		return nil, nil
 	}
@@ -121,7 +122,9 @@ func (b *ReadBatcher) serveBatch(ctx context.Context, batch *readBatch) {
 	memory := rangeResponseBufferPool.Get().(*state.RangeResponseBuffer)
 	defer rangeResponseBufferPool.Put(memory)
 	for _, c := range batch.reads {
-		c.readBarrierDone, c.readBarrierErr, c.RangeResponseBuffer = true, barrierErr, memory
+		c.readBarrierDone = true
+		c.readBarrierErr = barrierErr
+		c.RangeResponseBuffer = memory
 		if resp, err := c.serve(); c.IsSuspended() {
 			c.resumeSuspended()
 		} else {

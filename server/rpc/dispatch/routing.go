@@ -89,6 +89,8 @@ func routeByKeyspaceHeader(ctx context.Context, h *call.Metadata) {
 		h.RouteErr = status.Errorf(codes.PermissionDenied,
 			"the %s header is allowed only on the gRPC endpoints of the default keyspace", metastorepb.KeyspaceHeader)
 	default:
-		h.KeyspaceName, h.IsTenantKeyspace, h.HasKeyspaceHeader = names[0], true, true
+		h.KeyspaceName = names[0]
+		h.IsTenantKeyspace = true
+		h.HasKeyspaceHeader = true
 	}
 }

@@ -59,7 +59,7 @@ func (d *Dispatcher) admitUnknownHostCaller(c *call.UnknownHostCaller, request a
 		return nil
 	}
 	o := &d.opts
-	if !c.Reported.Load() && (o.RejectUnknownHosts || o.HasTenants != nil && o.HasTenants()) {
+	if !c.Reported.Load() && d.logsUnknownHosts() {
 		c.Reported.Store(true)
 		d.unknownHostWarnings.warn(o.Logger, c, o.RejectUnknownHosts)
 	}
@@ -68,6 +68,14 @@ func (d *Dispatcher) admitUnknownHostCaller(c *call.UnknownHostCaller, request a
 	}
 	return status.Errorf(codes.PermissionDenied, "the request's host %q selects no keyspace; send NAME.%s for the "+
 		"keyspace NAME, or a host in --default-keyspace-hosts for the default keyspace", c.Host, o.KeyspaceDomains[0])
+}
+
+// logsUnknownHosts is false while such a caller is served, and cannot have meant a tenant.
+func (d *Dispatcher) logsUnknownHosts() bool {
+	if d.opts.RejectUnknownHosts {
+		return true
+	}
+	return d.opts.HasTenants != nil && d.opts.HasTenants()
 }
 
 func hostWithoutPort(host string) string {
@@ -105,7 +113,8 @@ func (w *unknownHostWarnings) isDue(client [2]string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if time.Since(w.intervalStart) >= unknownHostWarningInterval {
-		w.intervalStart, w.warned = time.Now(), map[[2]string]bool{}
+		w.intervalStart = time.Now()
+		w.warned = map[[2]string]bool{}
 	}
 	if w.warned[client] || len(w.warned) >= maxUnknownHostWarnings {
 		return false

@@ -47,7 +47,8 @@ func (t *Tenant) reserveTokens(c *call.Unary) error {
 		c.AccessPolicy = r
 		return nil
 	}
-	m, req := c.Metadata.Method, c.Request.(proto.Message)
+	m := c.Metadata.Method
+	req := c.Request.(proto.Message)
 	costBytes := t.rateLimitCostBytes(req)
 	if m.CopiesAuthStore {
 		costBytes += t.backend.Keyspace().Auth().SizeBytes()
@@ -67,7 +68,9 @@ func (t *Tenant) reserveTokens(c *call.Unary) error {
 	if m.ManyKeys.Matches(req) {
 		wait = max(wait, r.RangeThrottleDelay())
 	}
-	if c.AccessPolicy, c.RateLimitTokens = r, tokens; wait > 0 {
+	c.AccessPolicy = r
+	c.RateLimitTokens = tokens
+	if wait > 0 {
 		c.ThrottledUntil = time.Now().Add(wait)
 	}
 	return nil

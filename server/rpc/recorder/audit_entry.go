@@ -18,8 +18,10 @@ const maxAuditedKeyBytes, maxAuditedKeysBytes = 1 << 10, 16 << 10
 
 // recordAuditEntry queues the request's entry, unless the request is an exempt client's ordinary use of its data.
 func (rec *Recorder) recordAuditEntry(r Request, rule *policy.AuditRule) {
-	client, code := r.client(), r.code()
-	isAdmin, failed := rule.Level == audit.Admin, code != codes.OK && code != codes.Canceled
+	client := r.client()
+	code := r.code()
+	isAdmin := rule.Level == audit.Admin
+	failed := code != codes.OK && code != codes.Canceled
 	if !isAdmin && !failed && rec.opts.AuditLog.Exempts(client.Keyspace, client.Name()) {
 		return
 	}
@@ -35,7 +37,8 @@ func (rec *Recorder) recordAuditEntry(r Request, rule *policy.AuditRule) {
 	if resp, ok := r.Response.(interface{ GetHeader() *pb.ResponseHeader }); ok {
 		e.Revision = resp.GetHeader().GetRevision()
 	}
-	size, isDurable := 0, isAdmin && !rule.IsLogin && r.Err == nil
+	size := 0
+	isDurable := isAdmin && !rule.IsLogin && r.Err == nil
 	visitKeys(r.Request, r.Response, func(access keyAccess) bool {
 		if size > maxAuditedKeysBytes && !access.isWrite() {
 			e.OmittedKeys++
@@ -45,14 +48,18 @@ func (rec *Recorder) recordAuditEntry(r Request, rule *policy.AuditRule) {
 		if size > maxAuditedKeysBytes {
 			next := *e
 			rec.opts.AuditLog.Record(e, isDurable)
-			next.Keys, next.OmittedKeys, next.Continued = nil, 0, true
-			e, size = &next, 0
+			next.Keys = nil
+			next.OmittedKeys = 0
+			next.Continued = true
+			e = &next
+			size = 0
 		}
 		k := audit.Key{
 			Op: access.op, Key: escapeForLog(access.key, maxAuditedKeyBytes),
 			RangeEnd: escapeForLog(access.rangeEnd, maxAuditedKeyBytes),
 		}
-		e.Keys, size = append(e.Keys, k), size+k.SizeBytes()
+		e.Keys = append(e.Keys, k)
+		size = size + k.SizeBytes()
 		return true
 	})
 	rec.opts.AuditLog.Record(e, isDurable)

@@ -107,8 +107,11 @@ func visitKeys(request, response any, visit func(keyAccess) bool) bool {
 		return visit(keyAccess{op: "watch", key: r.GetKey(), rangeEnd: r.GetRangeEnd()})
 	case *pb.TxnRequest:
 		resp, _ := response.(*pb.TxnResponse)
-		if (resp == nil || resp.Succeeded) && !visitBranchKeys(r.GetSuccess(), resp.GetResponses(), visit) ||
-			!resp.GetSucceeded() && !visitBranchKeys(r.GetFailure(), resp.GetResponses(), visit) {
+		mayHaveSucceeded := resp == nil || resp.Succeeded
+		if mayHaveSucceeded && !visitBranchKeys(r.GetSuccess(), resp.GetResponses(), visit) {
+			return false
+		}
+		if !resp.GetSucceeded() && !visitBranchKeys(r.GetFailure(), resp.GetResponses(), visit) {
 			return false
 		}
 		for _, c := range r.GetCompare() {

@@ -22,7 +22,8 @@ const (
 func (rec *Recorder) logRequestStats(r Request) {
 	level := slog.LevelDebug
 	// Anyone can cause failed logins, and enough of them are slow. logSecurityEvent limits their lines.
-	if r.Took > r.Metadata.Method.SlowThreshold && (r.Err == nil || !r.Metadata.Method.Audit.IsLogin) {
+	isFailedLogin := r.Err != nil && r.Metadata.Method.Audit.IsLogin
+	if r.Took > r.Metadata.Method.SlowThreshold && !isFailedLogin {
 		level = slog.LevelWarn
 	}
 	if !rec.opts.Logger.Enabled(r.Ctx, level) {
@@ -55,7 +56,8 @@ func messageKeyCount(m any) int64 {
 
 // summarizeRequest formats the method and keys of a request for the log.
 func summarizeRequest(r Request) string {
-	words, count := []string{path.Base(r.Metadata.Method.FullName)}, 0
+	words := []string{path.Base(r.Metadata.Method.FullName)}
+	count := 0
 	_, isTxn := r.Request.(*pb.TxnRequest)
 	visitKeys(r.Request, r.Response, func(k keyAccess) bool {
 		if count++; count > maxLoggedKeys {
@@ -66,7 +68,8 @@ func summarizeRequest(r Request) string {
 			words = append(words, k.op)
 		}
 		words = append(words, "key:"+quoteKeyForLog(k.key))
-		if len(k.rangeEnd) > 0 || !isTxn && k.op != "put" {
+		isRangeRequest := !isTxn && k.op != "put"
+		if len(k.rangeEnd) > 0 || isRangeRequest {
 			words = append(words, "range_end:"+quoteKeyForLog(k.rangeEnd))
 		}
 		if k.limit != 0 {

@@ -59,7 +59,8 @@ func (r Request) isRejectedLogin() bool {
 }
 
 func (r Request) securityLogFields() (fields []any) {
-	details, client := r.details(), r.client()
+	details := r.details()
+	client := r.client()
 	for _, name := range slices.Sorted(maps.Keys(details)) {
 		fields = append(fields, name, details[name])
 	}

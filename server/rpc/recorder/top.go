@@ -27,7 +27,9 @@ func (rec *Recorder) sampleRequest(r Request) {
 		return // the stream's messages were its requests
 	}
 	if !m.IsStream {
-		l.Timed, l.Latency, l.MaxLatency = 1, r.Took, r.Took
+		l.Timed = 1
+		l.Latency = r.Took
+		l.MaxLatency = r.Took
 	}
 	key, isWrite := mainKey(r.Request, r.Response)
 	if isWrite {

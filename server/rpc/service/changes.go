@@ -33,7 +33,8 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 		return nil, rpcerr.ToGRPC(err)
 	}
 	err = withSemaphoreSlot(ctx, s.changeFeedReadSemaphore, func() (err error) {
-		maxBytes, reservation := int(min(maxChangesResponseBytes, s.member.ResponseBudget.MaxReservationBytes()/4)), call.ResponseReservation(ctx)
+		maxBytes := int(min(maxChangesResponseBytes, s.member.ResponseBudget.MaxReservationBytes()/4))
+		reservation := call.ResponseReservation(ctx)
 		// This reservation is an upper bound; package call later reserves the response's actual size.
 		defer reservation.Release()
 		if err := reservation.Grow(maxBytes); err != nil {
@@ -50,7 +51,8 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 		return nil, err
 	}
 	if since := s.member.ClusterStartUnixMillis; since != 0 {
-		resp.DataSince, resp.DataAgeMillis = since, time.Now().UnixMilli()-since
+		resp.DataSince = since
+		resp.DataAgeMillis = time.Now().UnixMilli() - since
 	}
 	return resp, nil
 }

@@ -103,5 +103,7 @@ func (s *Keyspace) newResponseHeaderAt(rev int64) *pb.ResponseHeader {
 // fillResponseHeader sets the cluster ID, member ID and Raft term, which the state machine does not know.
 func (s *Keyspace) fillResponseHeader(h *pb.ResponseHeader) {
 	st := s.backend.Status()
-	h.ClusterId, h.MemberId, h.RaftTerm = st.ClusterID, st.ID, st.Term
+	h.ClusterId = st.ClusterID
+	h.MemberId = st.ID
+	h.RaftTerm = st.Term
 }

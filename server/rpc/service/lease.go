@@ -107,7 +107,8 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	}
 	remaining, err := s.backend.LeaseRemaining(ctx, lease.ID(r.ID))
 	if errors.Is(err, state.ErrFenced) { // the lease does not expire
-		remaining, err = time.Duration(granted.TTLSeconds)*time.Second, nil
+		remaining = time.Duration(granted.TTLSeconds) * time.Second
+		err = nil
 	}
 	if errors.Is(err, lease.ErrNotFound) {
 		return s.leaseNotFoundResponse(ctx, r.ID)
@@ -115,7 +116,8 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	resp.TTL, resp.GrantedTTL = int64(max(remaining, 0).Seconds()), granted.TTLSeconds
+	resp.TTL = int64(max(remaining, 0).Seconds())
+	resp.GrantedTTL = granted.TTLSeconds
 	if r.Keys {
 		resp.Keys = m.LeaseKeys(lease.ID(r.ID))
 		return resp, grant.RecheckAuthRevision()

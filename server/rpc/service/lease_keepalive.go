@@ -23,7 +23,8 @@ import (
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	p, done := &renewalPipeline{failed: make(chan error, 1)}, make(chan error, 1)
+	p := &renewalPipeline{failed: make(chan error, 1)}
+	done := make(chan error, 1)
 	go func() {
 		err := s.serveKeepAliveStream(ctx, stream, p)
 		if p.drain(ctx) {
@@ -42,7 +43,8 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 
 func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, p *renewalPipeline) error {
 	// The request and response are reused for every message, because nothing retains them.
-	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
+	r := new(pb.LeaseKeepAliveRequest)
+	resp := &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	if call.MetadataFromContext(ctx).AllowsInlineMessages() {
 		s.enableRenewalOnReaderGoroutine(ctx, p)
 	}
@@ -57,7 +59,8 @@ func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream pb.Lease_
 			return err
 		}
 		if s.isReplica() || !p.isIdle() {
-			id, resp := r.ID, &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
+			id := r.ID
+			resp := &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 			err = p.start(ctx, func() error { return s.renewLease(ctx, id, resp, true) },
 				func() error { return s.sendRenewal(ctx, stream, resp) })
 		} else if err = s.renewLease(ctx, r.ID, resp, true); err == nil {
@@ -81,7 +84,8 @@ func (s *leaseServer) sendRenewal(ctx context.Context, stream pb.Lease_LeaseKeep
 // Waking the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
 func (s *leaseServer) enableRenewalOnReaderGoroutine(ctx context.Context, p *renewalPipeline) {
 	counted := call.MethodFromContext(ctx).Metrics
-	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
+	r := new(pb.LeaseKeepAliveRequest)
+	resp := &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	grpcserver.SetInlineMessageHandler(ctx, func(message, to []byte) ([]byte, bool) {
 		if !p.isIdle() || proto.Unmarshal(message, r) != nil || s.renewLease(ctx, r.ID, resp, false) != nil {
 			return nil, false
@@ -112,7 +116,8 @@ func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKe
 	}
 	// Read the revision before renewing. If it were read afterwards, the lease could be revoked in between,
 	// and the response would report it as alive at a revision after its revocation.
-	resp.Header.Revision, resp.ID = s.backend.Keyspace().KV().Rev(), id
+	resp.Header.Revision = s.backend.Keyspace().KV().Rev()
+	resp.ID = id
 	s.fillResponseHeader(resp.Header)
 	var renewed bool
 	if s.backend.Keyspace().Replication().IsWritable() {
@@ -170,7 +175,8 @@ func (p *renewalPipeline) start(ctx context.Context, renew, send func() error) e
 	case <-ctx.Done():
 		return rpcerr.FromContext(ctx)
 	}
-	previous, sent := p.lastSent, make(chan struct{})
+	previous := p.lastSent
+	sent := make(chan struct{})
 	p.lastSent = sent
 	p.unsent.Add(1)
 	go func() {

@@ -28,7 +28,8 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	if err != nil {
 		return nil, err
 	}
-	st, size := s.backend.Status(), m.Size()
+	st := s.backend.Status()
+	size := m.Size()
 	resp := &pb.StatusResponse{
 		Header:           s.newResponseHeaderAt(m.KV().Rev()),
 		Version:          s.member.EtcdVersion,

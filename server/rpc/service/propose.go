@@ -71,7 +71,8 @@ func (s *Keyspace) proposeAs(ctx context.Context, identity auth.Identity, kind s
 func (s *Keyspace) buildCommand(
 	ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message,
 ) (c state.Command, err error) {
-	c.Kind, c.Caller = kind, identity
+	c.Kind = kind
+	c.Caller = identity
 	if rpc := call.UnaryFromContext(ctx); rpc != nil && rpc.Request == r && rpc.EncodedRequest != nil {
 		c.Body = rpc.EncodedRequest
 	} else if c.Body, err = proto.Marshal(r); err != nil {

@@ -21,8 +21,12 @@ const leaseOverheadBytes = 64
 // FitsQuota reports whether the keyspace can store costBytes more without reaching its storage quota, and is
 // also below its limit on the number of keys.
 func (s *Keyspace) FitsQuota(costBytes int) bool {
-	quota, k := s.limits.QuotaBytes(), s.backend.Keyspace()
-	return !k.KV().IsKeyLimitReached() && (quota < 0 || k.Size().QuotaUsageBytes()+int64(costBytes) < quota)
+	quota := s.limits.QuotaBytes()
+	k := s.backend.Keyspace()
+	if k.KV().IsKeyLimitReached() {
+		return false
+	}
+	return quota < 0 || k.Size().QuotaUsageBytes()+int64(costBytes) < quota
 }
 
 // checkQuota rejects a request that would exceed the quota. It also raises the NOSPACE alarm, which makes all
@@ -66,7 +70,8 @@ func (s *Keyspace) checkReusedValueSize(ctx context.Context, identity auth.Ident
 	if err := call.SuspendIfInline(ctx); err != nil { // reading the current values may block on the disk
 		return 0, err
 	}
-	k, users := s.backend.Keyspace(), s.backend.Keyspace().Auth()
+	k := s.backend.Keyspace()
+	users := s.backend.Keyspace().Auth()
 	txn := asTxn(r)
 	if users.CheckTxn(identity, txn, newLeaseKeysLookup(k)) != nil {
 		return 0, nil // skip this check: apply will deny the request, and failing here would reveal value sizes to an unauthorized caller

@@ -167,16 +167,19 @@ func (c *rangeStreamer) readNextChunk(d *budget.Reservation) (*pb.RangeResponse,
 	if c.headerRev == 0 {
 		c.headerRev = res.Rev
 	}
-	n, more := res.Count, res.NextKey != nil
+	n := res.Count
+	more := res.NextKey != nil
 	if more {
-		n, c.nextKey = c.chunkKeyLimit, res.NextKey
+		n = c.chunkKeyLimit
+		c.nextKey = res.NextKey
 	}
 	c.sentKeyCount += n
 	c.remainingKeyCount -= n
 	out := &pb.RangeResponse{Kvs: res.KVs}
 	out.ProtoReflect().SetUnknown(res.EncodedKVs)
 	if !more || c.remainingKeyCount == 0 {
-		out.Header, out.More = c.server.newResponseHeaderAt(c.headerRev), more
+		out.Header = c.server.newResponseHeaderAt(c.headerRev)
+		out.More = more
 		if out.Count, err = c.countTotalKeys(more); err != nil {
 			return nil, nil, err
 		}

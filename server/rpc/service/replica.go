@@ -55,7 +55,9 @@ func forwardToSource[R replication.Response](ctx context.Context, s *Keyspace, r
 // awaitCurrentUsers must precede the permission check of a request that a replica forwards. Root users do not wait,
 // so that they can work while the replica fails to copy the source's users.
 func (s *Keyspace) awaitCurrentUsers(ctx context.Context, identity auth.Identity) error {
-	if users := s.backend.Keyspace().Auth(); !s.isReplica() || users.Enabled() && users.CheckAdmin(identity) == nil {
+	users := s.backend.Keyspace().Auth()
+	isRoot := users.Enabled() && users.CheckAdmin(identity) == nil
+	if !s.isReplica() || isRoot {
 		return nil
 	}
 	return s.member.Replicas.AwaitCurrentUsers(ctx, s.backend)
@@ -91,7 +93,9 @@ func (s *Keyspace) forwardWrite(
 		}
 		k = s.backend.Keyspace()
 	}
-	switch users, keys := k.Auth(), newLeaseKeysLookup(k); r := request.(type) {
+	users := k.Auth()
+	keys := newLeaseKeysLookup(k)
+	switch r := request.(type) {
 	case *pb.PutRequest:
 		err = users.CheckPut(identity, r, keys)
 	case *pb.DeleteRangeRequest:

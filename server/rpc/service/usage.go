@@ -51,7 +51,8 @@ func (s *usageServer) Get(ctx context.Context, r *metastorepb.UsageRequest) (*me
 	var report mvcc.UsageReport
 	if err := s.runUsageScan(ctx, func(pause func() error) error {
 		return s.readKeyspace(ctx, func(k *state.Keyspace) (err error) {
-			resp.Revision, resp.NoSpace = k.KV().Rev(), k.IsOutOfSpace()
+			resp.Revision = k.KV().Rev()
+			resp.NoSpace = k.IsOutOfSpace()
 			if !resp.Partial {
 				resp.SizeBytes = k.Size().QuotaUsageBytes()
 			}
@@ -71,7 +72,8 @@ func (s *usageServer) Get(ctx context.Context, r *metastorepb.UsageRequest) (*me
 		}
 		resp.Prefixes = append(resp.Prefixes, prefixUsageToProto(row))
 	}
-	resp.LargestKeys, resp.MostRewrittenKeys = keyUsageToProto(report.LargestKeys), keyUsageToProto(report.RewrittenKeys)
+	resp.LargestKeys = keyUsageToProto(report.LargestKeys)
+	resp.MostRewrittenKeys = keyUsageToProto(report.RewrittenKeys)
 	restricted := map[string][]string{}
 	for _, x := range s.member.Protection.Restrictions() {
 		if name := cmp.Or(x.Keyspace, audit.DefaultKeyspace); viewer.mayReadPrefix(x.Prefix) {
@@ -101,7 +103,8 @@ func (v usageViewer) readableRanges(prefix []byte) (ranges []mvcc.KeyRange) {
 		if bytes.Compare(from, prefix) < 0 {
 			from = prefix
 		}
-		if to == nil || end != nil && bytes.Compare(end, to) < 0 {
+		prefixEndsFirst := end != nil && bytes.Compare(end, to) < 0
+		if to == nil || prefixEndsFirst {
 			to = end
 		}
 		if to == nil || bytes.Compare(from, to) < 0 {

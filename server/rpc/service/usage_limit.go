@@ -61,7 +61,8 @@ func (l *usageLimiter) run(ctx context.Context, isThrottled bool, scan pacedScan
 
 // RunPaced runs scan as background work, and returns its duration without the pauses.
 func RunPaced(ctx context.Context, scan pacedScan) (worked time.Duration, err error) {
-	pacer, stepStart := pace.New(), time.Now()
+	pacer := pace.New()
+	stepStart := time.Now()
 	err = scan(func() error {
 		worked += time.Since(stepStart)
 		err := pacer.Pause(ctx)

@@ -172,7 +172,9 @@ func (s *watchSender) authorizeAndSend(r watch.Response) error {
 
 func (s *watchSender) sendResponse(r watch.Response) error {
 	if e := &s.eventsResponse; len(r.EventBatches) > 0 && !r.AllowFragment {
-		e.Header.Revision, e.WatchID, e.Parts = r.Revision, r.WatchID, r.EventBatches
+		e.Header.Revision = r.Revision
+		e.WatchID = r.WatchID
+		e.Parts = r.EventBatches
 		s.fillResponseHeader(e.Header)
 		err := s.grpcStream.SendMsg(e)
 		e.ReleaseEvents()

@@ -53,7 +53,8 @@ func (w *watchAuthorizer) authorizeResponse(r watch.Response) error {
 			if err != nil || identity.User == "" {
 				return errWatchNeedsReauth
 			}
-			w.callerIdentity, w.authVersionOfIdentity = identity, now
+			w.callerIdentity = identity
+			w.authVersionOfIdentity = now
 		}
 		key, end := r.Watcher.Range()
 		err := users.CheckRead(w.callerIdentity, watchStartKey(key), end)
