@@ -50,7 +50,7 @@ var rpcLayers = [][]string{
 	{"server/rpc/policy"},
 }
 
-// restricted lists packages that only the given directories may import. Tests are exempt.
+// restricted lists packages that only the given directories or files may import. Tests are exempt.
 var restricted = map[string][]string{
 	messages:                         {"server", "operator/member", "hack"},
 	"server/raft/driver":             {"server/raft/driver", "server/node", "server/test"},
@@ -58,6 +58,7 @@ var restricted = map[string][]string{
 	"server/store/state/statetest":   {},
 	"server/store/engine/rocksdb":    {"server/node", "server/tools/check", "server/cmd", "server/test"},
 	"server/store/engine/enginetest": {"server/test"},
+	"operator/controller/cluster":    {"operator/controller/controller.go"},
 	"operator/member/membertest":     {},
 	"hack/test/freeport":             {"hack", "server/test"},
 	"hack/test/cgroup":               {"hack", "server/test"},
@@ -123,7 +124,7 @@ func layerViolation(l importLine, target string) string {
 		switch {
 		case underAny(l.dir, allowed) && (target == messages || under(target, "hack")):
 			return "" // these two cross the components
-		case !l.test && !underAny(l.dir, allowed):
+		case !l.test && !underAny(l.dir, allowed) && !slices.Contains(allowed, l.file):
 			return fmt.Sprintf("only %v may import it", allowed)
 		}
 	}
@@ -299,6 +300,7 @@ func TestCheckerFindsViolations(t *testing.T) {
 		{"operator/controller/cluster", own("operator/plan/cluster"), false, false},
 		{"operator/controller/cluster", own("operator/member/membertest"), false, true},
 		{"operator/controller/controllertest", own("operator/member/membertest"), true, false},
+		{"operator/controller/restore", own("operator/controller/cluster"), false, true},
 		{"operator/controller", own("server/store/mvcc"), true, true},
 		{"operator/controller/keyspace", own("server/rpc/metastorepb"), false, true},
 		{"operator/member", own("server/rpc/metastorepb"), false, false},

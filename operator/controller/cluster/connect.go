@@ -12,23 +12,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// MemberConnection tells other controllers how to connect to the members of a cluster.
-type MemberConnection struct {
-	// Endpoints holds the client URLs of the voting members that were ready at the cluster's last reconcile,
-	// or of all voting members if none was ready. Learners are excluded, because they reject most RPCs.
-	Endpoints   []string
-	Credentials member.Credentials
-	// ClientTLSMode is the weakest client TLS mode among the members: Disabled if any member has no TLS, and
-	// Required only if every member requires it.
-	ClientTLSMode v1alpha1.TLSMode
-	// CABundle holds the PEM-encoded CAs that verify the members' server certificates. It is empty without
-	// TLS.
-	CABundle []byte
-}
-
 // ResolveMemberConnection returns the information needed to connect to the members of a cluster. It contacts
 // no member and changes nothing.
-func (r *Reconciler) ResolveMemberConnection(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*MemberConnection, error) {
+func (r *Reconciler) ResolveMemberConnection(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*member.ClusterConnection, error) {
 	o := r.newObservedCluster(r.Client, c)
 	o.clusterWithExpandedStorage = c
 	var err error
@@ -41,7 +27,7 @@ func (r *Reconciler) ResolveMemberConnection(ctx context.Context, c *v1alpha1.Me
 			return nil, err
 		}
 	}
-	out := &MemberConnection{Endpoints: o.lastKnownVoterURLs(), ClientTLSMode: o.weakestClientTLSMode()}
+	out := &member.ClusterConnection{Endpoints: o.lastKnownVoterURLs(), ClientTLSMode: o.weakestClientTLSMode()}
 	if out.Credentials, err = o.memberCredentials(); err != nil {
 		return nil, err
 	}

@@ -42,31 +42,11 @@ func (o *observedCluster) lastAppliedImage() string {
 	return o.currentImage()
 }
 
-// MemberImage returns the image for a cluster's members and for its Jobs. serverImage is the operator's
-// default.
-func MemberImage(c *v1alpha1.MetaStoreCluster, serverImage string) string {
-	return resources.MemberImage(&c.Spec, fallbackImage(c, c.Status.Image, serverImage))
-}
-
-// fallbackImage returns the image that supplies the repository and the tag when the cluster's spec omits
-// them. A cluster stays on status.defaultImage until its spec asks for another version or image, so that an operator
-// upgrade does not restart its members.
-func fallbackImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string {
-	current := cmp.Or(c.Status.DefaultImage, running, serverImage)
-	switch {
-	case c.Spec.Version != "" && c.Spec.Version != resources.ImageTag(current):
-		return serverImage
-	case c.Spec.Version == "" && c.Spec.Image != "":
-		return cmp.Or(running, serverImage)
-	}
-	return current
-}
-
 // defaultImage returns the image that supplies the repository and the tag when the cluster's spec omits them.
 // If the user removes spec.image, members go back to the default image, but are never downgraded by that.
 func (r *Reconciler) defaultImage(o *observedCluster) string {
 	c := o.cluster
-	image := fallbackImage(c, o.lastAppliedImage(), r.DefaultServerImage)
+	image := resources.FallbackImage(c, o.lastAppliedImage(), r.DefaultServerImage)
 	if usesDefaultImage(&c.Spec) && c.Status.DefaultImage != "" && o.lastAppliedImage() != image {
 		return resources.ImageWithMinVersion(image, o.newestMemberVersion())
 	}

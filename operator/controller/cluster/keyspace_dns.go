@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -46,18 +44,13 @@ func mapKeyspaceToCluster(_ context.Context, o client.Object) []reconcile.Reques
 	if !ok {
 		return nil
 	}
-	return []reconcile.Request{{NamespacedName: ClusterKeyForKeyspace(k)}}
-}
-
-// ClusterKeyForKeyspace returns the namespace and name of the cluster that a MetaStoreKeyspace references.
-func ClusterKeyForKeyspace(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
-	return types.NamespacedName{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
+	return []reconcile.Request{{NamespacedName: kube.ClusterKeyForKeyspace(k)}}
 }
 
 // diffKeyspaceDNS determines which of the objects that provide the keyspaces' DNS names must be applied or
 // deleted. clients is the cluster's client Service, or nil if it does not exist yet.
 func (r *Reconciler) diffKeyspaceDNS(ctx context.Context, o *observedCluster, clients *corev1.Service) {
-	if clients != nil && !IsOwnedByDeletedCluster(clients, o.cluster) {
+	if clients != nil && !kube.IsOwnedByDeletedCluster(clients, o.cluster) {
 		o.keyspaceDNS.clientServiceIPs = slices.DeleteFunc(slices.Clone(clients.Spec.ClusterIPs), func(a string) bool {
 			return a == corev1.ClusterIPNone
 		})
@@ -183,7 +176,7 @@ func (r *Reconciler) listKeyspaces(ctx context.Context, o *observedCluster) ([]*
 	}
 	var out []*v1alpha1.MetaStoreKeyspace
 	for i := range list.Items {
-		if ClusterKeyForKeyspace(&list.Items[i]) == client.ObjectKeyFromObject(o.cluster) {
+		if kube.ClusterKeyForKeyspace(&list.Items[i]) == client.ObjectKeyFromObject(o.cluster) {
 			out = append(out, &list.Items[i])
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	"metastore.io/metastore/operator/controller/quota"
 	"metastore.io/metastore/operator/controller/replica"
 	"metastore.io/metastore/operator/member"
@@ -144,7 +145,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 
 func (r *Reconciler) observePods(ctx context.Context, o *observedCluster) error {
 	list := &corev1.PodList{}
-	if err := o.reader.List(ctx, list, memberListOptions(client.ObjectKeyFromObject(o.cluster))...); err != nil {
+	if err := o.reader.List(ctx, list, memberpvc.ListOptions(client.ObjectKeyFromObject(o.cluster))...); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
 	o.podsByOrdinal = map[int]*corev1.Pod{}
@@ -157,17 +158,17 @@ func (r *Reconciler) observePods(ctx context.Context, o *observedCluster) error 
 }
 
 func (r *Reconciler) observePVCs(ctx context.Context, o *observedCluster) (err error) {
-	o.pvcsByOrdinal, err = MemberPVCs(ctx, o.reader, r.APIReader, client.ObjectKeyFromObject(o.cluster),
+	o.pvcsByOrdinal, err = memberpvc.List(ctx, o.reader, r.APIReader, client.ObjectKeyFromObject(o.cluster),
 		o.maxPVCsToLookUpByName(), o.podsByOrdinal)
 	return err
 }
 
 // maxPVCsToLookUpByName returns how many pod ordinals to check when looking up member PVCs by name. It
 // counts the members in the ConfigMap as well as the pods, because a hibernated cluster has no pods. If
-// neither exists, it returns MaxMembers.
+// neither exists, it returns memberpvc.MaxMembers.
 func (o *observedCluster) maxPVCsToLookUpByName() int {
 	if len(o.podsByOrdinal) == 0 && o.configMap == nil {
-		return MaxMembers
+		return memberpvc.MaxMembers
 	}
 	n := int(o.cluster.Spec.Replicas)
 	if o.statefulSet != nil {
@@ -185,11 +186,6 @@ func (o *observedCluster) maxPVCsToLookUpByName() int {
 		}
 	}
 	return n
-}
-
-// memberListOptions selects the pods and PVCs of a cluster's members.
-func memberListOptions(cluster client.ObjectKey) []client.ListOption {
-	return []client.ListOption{client.InNamespace(cluster.Namespace), client.MatchingLabels(resources.SelectorLabels(cluster.Name))}
 }
 
 // runningMemberEndpoints returns the client URLs of the members whose server container is running; querying

@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	"metastore.io/metastore/operator/member"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
@@ -181,7 +182,7 @@ func (r *Reconciler) toPlannerVolume(
 		Terminating:          c.DeletionTimestamp != nil,
 		PersistentVolumeLost: c.Status.Phase == corev1.ClaimLost,
 		MemberID:             plan.MemberID(parseHexID(c.Annotations[annotationMemberID])),
-		ClusterID:            parseHexID(c.Annotations[annotationClusterID]),
+		ClusterID:            parseHexID(c.Annotations[memberpvc.AnnotationClusterID]),
 		UsesPeerTLS:          c.Annotations[annotationPeerTLS] == "true",
 	}
 	f.CapacityBytes = c.Status.Capacity.Storage().Value()
@@ -280,7 +281,8 @@ func (o *observedCluster) toPlannerMembers() []plan.Member {
 func (o *observedCluster) memberOrdinalFromPVC(m member.Member) int {
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
 		a := o.pvcsByOrdinal[ordinal].Annotations
-		if a[annotationMemberID] == formatHexID(uint64(m.ID)) && a[annotationClusterID] == formatHexID(o.memberResponses.ClusterID) {
+		if a[annotationMemberID] == formatHexID(uint64(m.ID)) &&
+			a[memberpvc.AnnotationClusterID] == formatHexID(o.memberResponses.ClusterID) {
 			return ordinal
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/resources"
 )
@@ -106,9 +107,9 @@ func TestMembersAreMatchedByPVC(t *testing.T) {
 		pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{},
 	}
 	for ordinal, annotations := range []map[string]string{
-		{annotationClusterID: "c2", annotationMemberID: "a"}, // this PVC belongs to another cluster
-		{annotationClusterID: "c1", annotationMemberID: "a"},
-		{annotationClusterID: "c1"},
+		{memberpvc.AnnotationClusterID: "c2", annotationMemberID: "a"}, // this PVC belongs to another cluster
+		{memberpvc.AnnotationClusterID: "c1", annotationMemberID: "a"},
+		{memberpvc.AnnotationClusterID: "c1"},
 	} {
 		o.pvcsByOrdinal[ordinal] = &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
 	}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -57,24 +56,17 @@ func (o *observedCluster) objectLeftByDeletedCluster() string {
 		return ""
 	}
 	switch {
-	case o.statefulSet != nil && IsOwnedByDeletedCluster(o.statefulSet, o.cluster):
+	case o.statefulSet != nil && kube.IsOwnedByDeletedCluster(o.statefulSet, o.cluster):
 		return statefulSetKey(o)
-	case o.configMap != nil && IsOwnedByDeletedCluster(o.configMap, o.cluster):
+	case o.configMap != nil && kube.IsOwnedByDeletedCluster(o.configMap, o.cluster):
 		return configMapKey(o)
 	}
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
-		if pvc := o.pvcsByOrdinal[ordinal]; IsOwnedByDeletedCluster(pvc, o.cluster) {
+		if pvc := o.pvcsByOrdinal[ordinal]; kube.IsOwnedByDeletedCluster(pvc, o.cluster) {
 			return "PersistentVolumeClaim/" + pvc.Name
 		}
 	}
 	return ""
-}
-
-// IsOwnedByDeletedCluster reports whether an object is owned by a previous cluster with the same name as c.
-func IsOwnedByDeletedCluster(object client.Object, c *v1alpha1.MetaStoreCluster) bool {
-	return slices.ContainsFunc(object.GetOwnerReferences(), func(r metav1.OwnerReference) bool {
-		return r.Kind == v1alpha1.KindMetaStoreCluster && r.Name == c.Name && r.UID != c.UID
-	})
 }
 
 // serviceNameConflictCondition returns the Ready condition for the case that another cluster owns the Service

@@ -16,6 +16,7 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
@@ -63,7 +64,7 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 				return err
 			}
 		}
-		f.OwnedByCluster, f.HasFinalizer = pvcOwnedByCluster(pvc, c), hasBackupFinalizer(pvc)
+		f.OwnedByCluster, f.HasFinalizer = pvcOwnedByCluster(pvc, c), memberpvc.HasBackupFinalizer(pvc)
 		f.MissingOperatorMetadata = len(resources.MissingArgoCDAnnotations(pvc.Annotations))+len(missingSelectorLabels(c, pvc)) > 0
 		w.VolumesByOrdinal[ordinal] = f
 	}
@@ -118,10 +119,10 @@ func toPlannerSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 // initial-cluster-state "existing" in the ConfigMap.
 func (o *observedCluster) isBootstrapped() bool {
 	if o.plannerState.MembershipKnown || o.cluster.Status.ClusterID != "" ||
-		restoreHasWrittenData(ParseRestoreProgressAnnotation(o.pvcsByOrdinal[FirstMemberOrdinal])) {
+		restoreHasWrittenData(memberpvc.ParseRestoreProgressAnnotation(o.pvcsByOrdinal[memberpvc.FirstMemberOrdinal])) {
 		return true
 	}
-	if first := o.pvcsByOrdinal[FirstMemberOrdinal]; first != nil && ParseRestoreProgressAnnotation(first) == nil &&
+	if first := o.pvcsByOrdinal[memberpvc.FirstMemberOrdinal]; first != nil && memberpvc.ParseRestoreProgressAnnotation(first) == nil &&
 		isClusterTokenFromRestore(nil, first.Annotations[resources.AnnotationClusterToken]) {
 		// A restore has written data to the first member's PVC, even though no member ID may be recorded on
 		// it yet.
@@ -256,7 +257,7 @@ func (r *Reconciler) newResourceBuilder(o *observedCluster) resources.Builder {
 func (r *Reconciler) desiredConfigMap(o *observedCluster) *corev1.ConfigMap {
 	entries, ok := plan.MemberConfigs(o.plannerState)
 	if written := o.existingMemberConfigs(); !ok && len(written) > 0 && o.plannerState.RecoveryIDInConfigMap == "" &&
-		ClusterTokenInConfigMap(o.configMap) == o.clusterToken() {
+		resources.ClusterTokenInConfigMap(o.configMap) == o.clusterToken() {
 		entries = written
 	}
 	members := make([]resources.MemberConfig, 0, len(entries))

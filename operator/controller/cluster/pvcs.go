@@ -2,85 +2,30 @@ package cluster
 
 import (
 	"context"
-
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
 
 const (
-	// annotationClusterID records on a PVC the ID of the cluster whose data it holds.
-	annotationClusterID = plan.AnnotationClusterID
 	// annotationMemberID records on a PVC the ID of the member whose data it holds.
 	annotationMemberID = "metastore.io/member-id"
 	// annotationPeerTLS is "true" on a PVC whose member has an https peer URL.
 	annotationPeerTLS = "metastore.io/peer-tls"
 )
-
-// MaxMembers is the maximum value of spec.replicas.
-const MaxMembers = 7
-
-// MemberPVCs returns the PVCs of a cluster's members, by pod ordinal. It lists them by label. A user may have
-// pre-created a PVC without the operator's labels, so for each ordinal below count that the list lacks, the
-// PVC is also looked up by name.
-//
-// A PVC found by name is included only if a member's pod uses it or has used it. Until then, it may belong to
-// another application with the same name as the cluster.
-func MemberPVCs(
-	ctx context.Context, reader, live client.Reader, cluster client.ObjectKey, count int, pods map[int]*corev1.Pod,
-) (map[int]*corev1.PersistentVolumeClaim, error) {
-	list := &corev1.PersistentVolumeClaimList{}
-	if err := reader.List(ctx, list, memberListOptions(cluster)...); err != nil {
-		return nil, fmt.Errorf("list PVCs: %w", err)
-	}
-	out := map[int]*corev1.PersistentVolumeClaim{}
-	for i := range list.Items {
-		if ordinal, ok := resources.ParsePodOrdinal(resources.DataVolumeName+"-"+cluster.Name, list.Items[i].Name); ok {
-			out[ordinal] = &list.Items[i]
-		}
-	}
-	for ordinal := 0; ordinal < count; ordinal++ {
-		if out[ordinal] != nil {
-			continue
-		}
-		pvc := &corev1.PersistentVolumeClaim{}
-		err := live.Get(ctx, client.ObjectKey{Namespace: cluster.Namespace, Name: resources.PVCName(cluster.Name, ordinal)}, pvc)
-		switch {
-		case client.IgnoreNotFound(err) != nil:
-			return nil, fmt.Errorf("get the PVC of ordinal %d: %w", ordinal, err)
-		case err == nil && (pods[ordinal] != nil || hasOperatorMetadata(pvc)):
-			out[ordinal] = pvc
-			// A user who pre-created this PVC has probably pre-created the others too, so look up every
-			// possible ordinal.
-			count = MaxMembers
-		}
-	}
-	return out, nil
-}
-
-// hasOperatorMetadata reports whether a PVC has an annotation or finalizer that the operator adds only to
-// members' PVCs.
-func hasOperatorMetadata(pvc *corev1.PersistentVolumeClaim) bool {
-	for name := range pvc.Annotations {
-		if strings.HasPrefix(name, v1alpha1.GroupVersion.Group+"/") {
-			return true
-		}
-	}
-	return hasBackupFinalizer(pvc)
-}
 
 // pvcOwnedByCluster reports whether the cluster is an owner of the PVC, so that both are deleted together.
 func pvcOwnedByCluster(pvc *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) bool {
@@ -106,12 +51,6 @@ func missingSelectorLabels(c *v1alpha1.MetaStoreCluster, pvc *corev1.PersistentV
 	return out
 }
 
-// hasBackupFinalizer reports whether a PVC has the finalizer that keeps it until the cluster has been backed
-// up for deletion.
-func hasBackupFinalizer(pvc *corev1.PersistentVolumeClaim) bool {
-	return slices.Contains(pvc.Finalizers, v1alpha1.FinalizerBackup)
-}
-
 // finalizerPatch returns a patch that adds a finalizer to an object or removes it.
 func finalizerPatch(o client.Object, finalizer string, on bool) map[string]any {
 	list := slices.DeleteFunc(slices.Clone(o.GetFinalizers()), func(f string) bool { return f == finalizer })
@@ -126,12 +65,12 @@ func finalizerPatch(o client.Object, finalizer string, on bool) map[string]any {
 // removePVCFinalizers removes the backup finalizer from the PVCs of a cluster that no longer exists. The PVCs
 // still have it if someone removed the cluster's finalizer manually.
 func (r *Reconciler) removePVCFinalizers(ctx context.Context, cluster client.ObjectKey) error {
-	pvcs, err := MemberPVCs(ctx, r.Client, r.APIReader, cluster, MaxMembers, nil)
+	pvcs, err := memberpvc.List(ctx, r.Client, r.APIReader, cluster, memberpvc.MaxMembers, nil)
 	if err != nil {
 		return err
 	}
 	for _, pvc := range pvcs {
-		if hasBackupFinalizer(pvc) {
+		if memberpvc.HasBackupFinalizer(pvc) {
 			if err := r.patchPVC(ctx, pvc, finalizerPatch(pvc, v1alpha1.FinalizerBackup, false)); err != nil {
 				return err
 			}
@@ -174,7 +113,7 @@ func (r *Reconciler) executePVCStep(ctx context.Context, o *observedCluster, s p
 	case s.Action == plan.RecordMemberIDOnPVC:
 		return r.patchPVC(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": memberIdentityAnnotations(o, s, pvc)}})
 	case s.Action == plan.EndQuorumRecovery:
-		return r.patchPVC(ctx, pvc, kube.AnnotationPatch(annotationQuorumRecovery, nil))
+		return r.patchPVC(ctx, pvc, kube.AnnotationPatch(memberpvc.AnnotationQuorumRecovery, nil))
 	case s.Action == plan.StartQuorumRecovery:
 		patch, err := o.startQuorumRecoveryPatch(s)
 		if err != nil {
@@ -203,19 +142,14 @@ func memberIdentityAnnotations(o *observedCluster, s plan.Step, pvc *corev1.Pers
 		secure = "true"
 	}
 	annotations := map[string]any{
-		annotationClusterID:              formatHexID(o.plannerState.ClusterID),
+		memberpvc.AnnotationClusterID:    formatHexID(o.plannerState.ClusterID),
 		annotationMemberID:               formatHexID(uint64(s.MemberID)),
 		annotationPeerTLS:                secure,
 		resources.AnnotationClusterToken: token,
 	}
-	AnnotateCompletedRequests(annotations, o.completedRequestIDs())
-	o.copyKeyspaceRestoreIDs(annotations, pvc)
+	completed.Annotate(annotations, o.completedRequestIDs())
+	completed.CopyKeyspaceRestoreIDs(annotations, pvc, o.sortedPVCs())
 	return annotations
-}
-
-// ClusterIDOnPVC returns the hexadecimal ID of the cluster whose data a PVC holds, or "" if none is recorded.
-func ClusterIDOnPVC(pvc *corev1.PersistentVolumeClaim) string {
-	return pvc.Annotations[annotationClusterID]
 }
 
 // patchPVC patches the observed PVC, and fails if it has since been deleted or recreated.

@@ -6,35 +6,25 @@ import (
 	"fmt"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
-
-// annotationQuorumRecovery marks the PVC of the surviving member from which a new cluster is being forced
-// after a loss of quorum. Its value is status.recovery as JSON. Unlike the status, the annotation survives
-// deletion of the MetaStoreCluster.
-const annotationQuorumRecovery = "metastore.io/recovery"
-
-// IsRecoveringQuorum reports whether a new cluster is being forced from the data on this PVC after a loss of
-// quorum.
-func IsRecoveringQuorum(pvc *corev1.PersistentVolumeClaim) bool {
-	return pvc.Annotations[annotationQuorumRecovery] != ""
-}
 
 // fillQuorumRecoveryState adds the state needed for a quorum recovery to the planner's input.
 func (o *observedCluster) fillQuorumRecoveryState() {
 	w := &o.plannerState
 	requests := o.completedRequestIDs()
 	w.QuorumRecoveryApproved, w.NextRecoveryApprovalValue =
-		IsQuorumRecoveryApproved(o.cluster, requests), UnusedQuorumRecoveryApproval(o.cluster, requests)
+		completed.IsQuorumRecoveryApproved(o.cluster, requests), completed.UnusedQuorumRecoveryApproval(o.cluster, requests)
 	w.QuorumRecoveryApprovalUsed = slices.Contains(requests,
-		QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
+		completed.QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
 	w.SurvivorsByOrdinal = map[int]plan.SurvivorRaftState{}
 	for ordinal := range o.podsByOrdinal {
 		s, ok := o.reportedMemberStatus(ordinal)
@@ -68,7 +58,7 @@ func (o *observedCluster) fillQuorumRecoveryState() {
 // whose PVC records it. r is nil if there is none.
 func (o *observedCluster) activeQuorumRecovery() (ordinal int, r *v1alpha1.RecoveryStatus) {
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
-		text, ok := o.pvcsByOrdinal[ordinal].Annotations[annotationQuorumRecovery]
+		text, ok := o.pvcsByOrdinal[ordinal].Annotations[memberpvc.AnnotationQuorumRecovery]
 		if !ok {
 			continue
 		}
@@ -124,7 +114,7 @@ func (o *observedCluster) startQuorumRecoveryPatch(s plan.Step) (map[string]any,
 	if err != nil {
 		return nil, fmt.Errorf("encode the recovery annotation: %w", err)
 	}
-	return kube.AnnotationPatch(annotationQuorumRecovery, string(text)), nil
+	return kube.AnnotationPatch(memberpvc.AnnotationQuorumRecovery, string(text)), nil
 }
 
 // removeQuorumRecoveryApproval removes the single-use annotation with which the user approved a quorum recovery. It
@@ -137,8 +127,8 @@ func (r *Reconciler) removeQuorumRecoveryApproval(ctx context.Context, o *observ
 	})
 	if i >= 0 {
 		annotations := map[string]any{}
-		AnnotateCompletedRequests(annotations,
-			append(o.completedRequestIDs(), QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
+		completed.Annotate(annotations,
+			append(o.completedRequestIDs(), completed.QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum])))
 		if err := r.patchPVC(ctx, o.pvcsByOrdinal[o.plannerState.Members[i].Ordinal],
 			map[string]any{"metadata": map[string]any{"annotations": annotations}}); err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
@@ -143,7 +144,7 @@ func (r *Reconciler) setPodFinalizer(ctx context.Context, pod *corev1.Pod, on bo
 // while a volume was being expanded.
 func (r *Reconciler) removePodFinalizers(ctx context.Context, cluster client.ObjectKey) error {
 	list := &corev1.PodList{}
-	if err := r.Client.List(ctx, list, memberListOptions(cluster)...); err != nil {
+	if err := r.Client.List(ctx, list, memberpvc.ListOptions(cluster)...); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
 	for i := range list.Items {

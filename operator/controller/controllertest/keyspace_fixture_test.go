@@ -25,7 +25,6 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/operator/controller"
-	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/pki"
 	"metastore.io/metastore/operator/resources"
@@ -122,9 +121,9 @@ func realMembers(c member.Credentials) *member.EtcdClient {
 // connector finds the cluster's members as the operator does, but redirects to the real member, if any.
 func (f *fixture) connector(
 	c client.Client, live client.Reader,
-) func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
+) func(context.Context, *v1alpha1.MetaStoreCluster) (*member.ClusterConnection, error) {
 	r := f.reconciler(c, live, f.fake)
-	return func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
+	return func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*member.ClusterConnection, error) {
 		found, err := r.ResolveMemberConnection(ctx, c)
 		if err == nil && len(found.Endpoints) > 0 && f.realMember != "" {
 			scheme, _, _ := strings.Cut(found.Endpoints[0], ":")

@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/keyspace"
 	"metastore.io/metastore/operator/resources"
@@ -53,7 +53,7 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a k
 		return kube.SetFinalizer(ctx, r.Client, o.credentialsSecret, v1alpha1.FinalizerKeyspace, false)
 	case keyspace.SkipBootstrapRestore:
 		annotations := map[string]any{}
-		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspaceObject)
+		completed.MarkKeyspaceBootstrapped(annotations, o.keyspaceObject)
 		return kube.PatchIfUIDMatches(ctx, r.Client, o.keyspaceObject,
 			map[string]any{"metadata": map[string]any{"annotations": annotations}})
 	case keyspace.WriteSecret:

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/keyspace"
 	"metastore.io/metastore/operator/resources"
@@ -20,7 +20,7 @@ import (
 // created.
 func (r *Reconciler) observeBootstrapRestore(ctx context.Context, o *observedKeyspace) error {
 	k := o.keyspaceObject
-	if cluster.IsKeyspaceBootstrapped(k) || k.DeletionTimestamp != nil {
+	if completed.IsKeyspaceBootstrapped(k) || k.DeletionTimestamp != nil {
 		return nil
 	}
 	name := k.Spec.Bootstrap.Restore

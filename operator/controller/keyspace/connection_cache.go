@@ -9,7 +9,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/member"
 )
 
@@ -33,7 +32,7 @@ type connectionCache struct {
 const maxConnectionLookupDuration = 10 * time.Minute
 
 type cachedConnection struct {
-	*cluster.MemberConnection
+	*member.ClusterConnection
 	keyspaceClient member.KeyspaceAdmin
 	// clusterUID distinguishes the cluster from a deleted one that had the same name.
 	clusterUID types.UID
@@ -56,7 +55,7 @@ func (r *Reconciler) connectToCluster(ctx context.Context, c *v1alpha1.MetaStore
 		return cachedConnection{}, err
 	}
 	next := cachedConnection{
-		MemberConnection: found, keyspaceClient: r.NewKeyspaceClient(found.Credentials), clusterUID: c.UID,
+		ClusterConnection: found, keyspaceClient: r.NewKeyspaceClient(found.Credentials), clusterUID: c.UID,
 		lookupStartedAt: now, expiresAt: r.Now().Add(r.RequeueIntervals.WaitingPollInterval),
 	}
 	r.connectionCache.put(c, next)

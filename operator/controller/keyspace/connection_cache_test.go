@@ -9,7 +9,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/member"
 )
@@ -20,10 +19,10 @@ func TestClusterChangeInvalidatesConnection(t *testing.T) {
 	r := &Reconciler{
 		RequeueIntervals: kube.RequeueIntervals{WaitingPollInterval: time.Minute}, Now: func() time.Time { return now },
 		NewKeyspaceClient: func(member.Credentials) member.KeyspaceAdmin { return nil },
-		ResolveMemberConnection: func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
+		ResolveMemberConnection: func(context.Context, *v1alpha1.MetaStoreCluster) (*member.ClusterConnection, error) {
 			lookups++
 			during()
-			return &cluster.MemberConnection{}, nil
+			return &member.ClusterConnection{}, nil
 		},
 	}
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x", UID: "first"}}

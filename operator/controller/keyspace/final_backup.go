@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/keyspace"
 	"metastore.io/metastore/operator/resources"
@@ -51,7 +51,7 @@ func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace
 	if !w.Deleting || w.ObservedKeyspace == nil || !wantsFinalBackup(o.keyspaceObject) {
 		return nil
 	}
-	bootstrapped := cluster.IsKeyspaceBootstrapped(o.keyspaceObject)
+	bootstrapped := completed.IsKeyspaceBootstrapped(o.keyspaceObject)
 	// Skip the backup before deletion, because the keyspace is empty and clients never got credentials for
 	// it.
 	if !bootstrapped && w.ObservedKeyspace.Revision != 0 && w.ObservedKeyspace.KeyCount == 0 {

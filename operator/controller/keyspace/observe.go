@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/controller/quota"
 	"metastore.io/metastore/operator/controller/replica"
@@ -48,7 +48,7 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 		DeleteDataOnDeletion: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsFinalBackup(k),
 		HasFinalizer:         hasFinalizer(k), Deleting: k.DeletionTimestamp != nil,
 		PreviouslyCreated:   k.Status.Keyspace != "",
-		FinalBackupRequired: wantsFinalBackup(k) && k.Status.Keyspace != "" && cluster.IsKeyspaceBootstrapped(k),
+		FinalBackupRequired: wantsFinalBackup(k) && k.Status.Keyspace != "" && completed.IsKeyspaceBootstrapped(k),
 	}
 	for _, observer := range []func(context.Context, *observedKeyspace) error{
 		r.observeBootstrapRestore, r.observeCluster, r.checkClusterAllowsKeyspace, r.observeKeyspace,
@@ -80,7 +80,7 @@ func (o *observedKeyspace) recordClusterUnreachable(reason, format string, args 
 
 // observeCluster reads the cluster, and determines whether its members can be queried.
 func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) error {
-	key := cluster.ClusterKeyForKeyspace(o.keyspaceObject)
+	key := kube.ClusterKeyForKeyspace(o.keyspaceObject)
 	if r.WatchNamespace != "" && key.Namespace != r.WatchNamespace {
 		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceClusterNotWatched,
 			"The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.WatchNamespace, key)
@@ -135,7 +135,7 @@ func isClusterRestoring(c *v1alpha1.MetaStoreCluster) bool {
 // MetaStoreKeyspace's namespace. The check is skipped when an already created keyspace is being deleted, so
 // that its data can always be removed.
 func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observedKeyspace) error {
-	c, key := o.cluster, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
+	c, key := o.cluster, kube.ClusterKeyForKeyspace(o.keyspaceObject)
 	if c == nil || o.plannerState.Deleting && o.plannerState.PreviouslyCreated {
 		return nil
 	}
@@ -171,7 +171,7 @@ func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observed
 // there is none. For an existing keyspace, it ignores the first minute of KeyspacesReady=False on the
 // cluster, because that condition is briefly False whenever a keyspace is added.
 func (o *observedKeyspace) checkDNSRouting() *keyspace.WaitReason {
-	c, key := o.cluster, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
+	c, key := o.cluster, kube.ClusterKeyForKeyspace(o.keyspaceObject)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	switch {
 	case ready == nil || !o.plannerState.PreviouslyCreated && ready.ObservedGeneration != c.Generation:
@@ -194,7 +194,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 		w.Deleting && !w.HasFinalizer {
 		return nil
 	}
-	key := cluster.ClusterKeyForKeyspace(o.keyspaceObject)
+	key := kube.ClusterKeyForKeyspace(o.keyspaceObject)
 	var err error
 	if o.clusterConn, err = r.connectToCluster(ctx, o.cluster); err != nil {
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", key, err)

@@ -27,7 +27,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/controller/quota"
 	"metastore.io/metastore/operator/member"
@@ -54,7 +53,7 @@ type Reconciler struct {
 	// APIReader reads directly from the API server, bypassing the cache.
 	APIReader client.Reader
 	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
-	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error)
+	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*member.ClusterConnection, error)
 	// NewKeyspaceClient returns a keyspace client that uses the given credentials.
 	NewKeyspaceClient func(member.Credentials) member.KeyspaceAdmin
 	// CertificateLifetimes holds the lifetimes of the certificates that the operator issues.
@@ -176,7 +175,7 @@ func (r *Reconciler) keyspaceReconcileRequests(
 	}
 	var out []reconcile.Request
 	for i := range list.Items {
-		if k := &list.Items[i]; cluster.ClusterKeyForKeyspace(k) == client.ObjectKeyFromObject(c) && match(k) {
+		if k := &list.Items[i]; kube.ClusterKeyForKeyspace(k) == client.ObjectKeyFromObject(c) && match(k) {
 			out = append(out, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(k)})
 		}
 	}

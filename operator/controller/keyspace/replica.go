@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/controller/replica"
 	"metastore.io/metastore/operator/plan/keyspace"
 )
@@ -21,7 +21,7 @@ func (r *Reconciler) reconcileReplica(ctx context.Context, o *observedKeyspace, 
 	if !o.cluster.Spec.Keyspaces.AllowReplicas {
 		o.replica.NotAllowed = fmt.Sprintf(
 			"MetaStoreCluster %s does not allow spec.replicaOf; its owner can set spec.keyspaces.allowReplicas",
-			cluster.ClusterKeyForKeyspace(k))
+			kube.ClusterKeyForKeyspace(k))
 	}
 	o.replica.Observe(ctx, o.clusterConn.keyspaceClient, o.clusterConn.Endpoints)
 	if d.Action == keyspace.NoAction || o.replica.WantsPromotion() {

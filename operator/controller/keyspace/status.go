@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/controller/quota"
 	"metastore.io/metastore/operator/member"
@@ -85,7 +85,7 @@ func (o *observedKeyspace) secretNameForStatus() string {
 	// the field, because it also shows that the initial restore has completed.
 	case w.SecretNameConflict && o.keyspaceObject.Spec.Bootstrap == nil:
 		return ""
-	case w.SecretNameConflict, w.RestorePendingReason != nil, w.Deleting && !cluster.IsKeyspaceBootstrapped(o.keyspaceObject):
+	case w.SecretNameConflict, w.RestorePendingReason != nil, w.Deleting && !completed.IsKeyspaceBootstrapped(o.keyspaceObject):
 		return o.keyspaceObject.Status.SecretName
 	}
 	return o.plannerState.SecretName
@@ -170,7 +170,7 @@ func (o *observedKeyspace) isolatedCondition() (c metav1.Condition, known bool) 
 	if o.plannerState.ObservedKeyspace == nil || o.desiredCredentials.Endpoint == "" {
 		return c, false
 	}
-	status, clusterKey := &o.cluster.Status, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
+	status, clusterKey := &o.cluster.Status, kube.ClusterKeyForKeyspace(o.keyspaceObject)
 	tls := o.cluster.Spec.TLS
 	certificates := o.clusterConn.ClientTLSMode == v1alpha1.TLSRequired && tls != nil && tls.Client != nil &&
 		tls.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired

@@ -7,7 +7,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/plan/keyspace"
 )
@@ -46,7 +45,7 @@ func TestIsolated(t *testing.T) {
 			keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{},
 			desiredCredentials: keyspace.Credentials{Endpoint: "x"},
 		}
-		o.clusterConn.MemberConnection = &cluster.MemberConnection{ClientTLSMode: c.mode}
+		o.clusterConn.ClusterConnection = &member.ClusterConnection{ClientTLSMode: c.mode}
 		o.plannerState.ObservedKeyspace = &member.Keyspace{}
 		if !c.open {
 			o.plannerState.ObservedKeyspace.Settings.ClientCA = []byte("authority")
@@ -75,7 +74,7 @@ func TestEnablingTLSDoesNotLockOutClients(t *testing.T) {
 	} {
 		for present, want := range c.closes {
 			o := &observedKeyspace{
-				clusterConn:  cachedConnection{MemberConnection: &cluster.MemberConnection{ClientTLSMode: c.mode}},
+				clusterConn:  cachedConnection{ClusterConnection: &member.ClusterConnection{ClientTLSMode: c.mode}},
 				plannerState: keyspace.State{ObservedKeyspace: present},
 			}
 			if got := o.requiresClientCert(); got != want {
@@ -101,7 +100,7 @@ func TestMissingCertificatesDoNotOpenKeyspaces(t *testing.T) {
 	} {
 		o := &observedKeyspace{cluster: &v1alpha1.MetaStoreCluster{}}
 		o.cluster.Spec.TLS = &v1alpha1.TLSSpec{Client: &v1alpha1.ClientTLS{Mode: c.wanted}}
-		o.clusterConn.MemberConnection = &cluster.MemberConnection{ClientTLSMode: c.have, CABundle: []byte(c.authorities)}
+		o.clusterConn.ClusterConnection = &member.ClusterConnection{ClientTLSMode: c.have, CABundle: []byte(c.authorities)}
 		if got := o.membersLackCertificates(); got != c.lacks {
 			t.Errorf("%+v: got %v", c, got)
 		}

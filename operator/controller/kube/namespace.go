@@ -1,12 +1,16 @@
 package kube
 
 import (
+	"cmp"
 	"context"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"metastore.io/metastore/api/v1alpha1"
 )
 
 // IsNamespaceDeleting reports whether the namespace of sibling is being deleted. The operator may lack
@@ -22,4 +26,9 @@ func IsNamespaceDeleting(ctx context.Context, c client.Client, sibling client.Ob
 		return false, nil
 	}
 	return false, err
+}
+
+// ClusterKeyForKeyspace returns the namespace and name of the cluster that a MetaStoreKeyspace references.
+func ClusterKeyForKeyspace(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
+	return types.NamespacedName{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/resources"
 )
 
@@ -186,4 +187,11 @@ func FirstUnownedFieldPath(desired, live client.Object) string {
 		delete(spec, "volumeClaimTemplates")
 	}
 	return owned.firstMissingFieldPath(w)
+}
+
+// IsOwnedByDeletedCluster reports whether an object is owned by a previous cluster with the same name as c.
+func IsOwnedByDeletedCluster(object client.Object, c *v1alpha1.MetaStoreCluster) bool {
+	return slices.ContainsFunc(object.GetOwnerReferences(), func(r metav1.OwnerReference) bool {
+		return r.Kind == v1alpha1.KindMetaStoreCluster && r.Name == c.Name && r.UID != c.UID
+	})
 }

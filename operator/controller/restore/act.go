@@ -16,8 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
@@ -63,7 +64,7 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedRestore, d re
 		return kube.DeleteIfUIDMatches(ctx, r.Client, o.firstMemberPVC)
 	case restore.ApproveQuorumRecovery:
 		return r.patchIfUIDMatches(ctx, o.cluster,
-			kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.QuorumRecoveryApprovalForRestore(o.restore)))
+			kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, completed.QuorumRecoveryApprovalForRestore(o.restore)))
 	case restore.RevokeRecoveryApproval:
 		return r.patchIfUIDMatches(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, nil))
 	case restore.RecordKeyspaceRestore:
@@ -103,7 +104,7 @@ func (r *Reconciler) newResourceBuilder(o *observedRestore) resources.Builder {
 
 // memberImage returns the image of the cluster's members, which Jobs use too.
 func (r *Reconciler) memberImage(c *v1alpha1.MetaStoreCluster) string {
-	return cluster.MemberImage(c, r.DefaultServerImage)
+	return resources.ClusterImage(c, r.DefaultServerImage)
 }
 
 // jobImage returns the container image for a restore Job of the given kind. That is the members' image, with
@@ -148,7 +149,8 @@ func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task rest
 		job = jobs.UndoRestoreJob(name)
 		job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, task)
 	case restore.DeleteOldDataJob:
-		pod, err := kube.GetOrNil(ctx, r.APIReader, o.restore, resources.PodName(o.cluster.Name, cluster.FirstMemberOrdinal), &corev1.Pod{})
+		pod, err := kube.GetOrNil(ctx, r.APIReader, o.restore,
+			resources.PodName(o.cluster.Name, memberpvc.FirstMemberOrdinal), &corev1.Pod{})
 		if err != nil {
 			return err
 		}
@@ -232,7 +234,7 @@ func (o *observedRestore) initialProgressMarker(d restore.Decision) restore.Prog
 	m := restore.ProgressMarker{
 		RestoreName: o.restore.Name, RestoreUID: string(o.restore.UID), RevisionBump: d.RevisionBump,
 		ImageSupportingTimeAndRevisionTarget: o.imageSupportingTimeAndRevision,
-		ClusterToken:                         cluster.RestoredClusterToken(o.cluster, o.restore),
+		ClusterToken:                         resources.RestoredClusterToken(o.cluster, o.restore),
 	}
 	if o.restore.Spec.Mode == v1alpha1.RestoreInPlace {
 		m.PreRestoreRevision = o.cluster.Status.Revision
@@ -257,7 +259,7 @@ func (r *Reconciler) writeProgressAnnotation(ctx context.Context, o *observedRes
 		m = *o.plannerState.ProgressMarker
 	}
 	m.Phase, m.PhaseStartedAt, m.RollbackCause, m.NoClientWrites = d.MarkerPhase, o.plannerState.Now, d.RollbackCause, d.NoClientWrites
-	patch, err := cluster.RestoreProgressPatch(o.firstMemberPVC, m)
+	patch, err := memberpvc.RestoreProgressPatch(o.firstMemberPVC, m)
 	if err != nil {
 		return err
 	}
@@ -266,7 +268,7 @@ func (r *Reconciler) writeProgressAnnotation(ctx context.Context, o *observedRes
 		// ConfigMap, and a rollback needs the old token.
 		token := string(o.cluster.UID)
 		if o.memberConfigMap != nil {
-			token = cluster.ClusterTokenInConfigMap(o.memberConfigMap)
+			token = resources.ClusterTokenInConfigMap(o.memberConfigMap)
 		}
 		patch["metadata"].(map[string]any)["annotations"].(map[string]any)[resources.AnnotationClusterToken] = token
 	}
@@ -276,7 +278,7 @@ func (r *Reconciler) writeProgressAnnotation(ctx context.Context, o *observedRes
 func (r *Reconciler) recordRestoredMemberHasServed(ctx context.Context, o *observedRestore) error {
 	m := *o.plannerState.ProgressMarker
 	m.MemberHasServedClients = true
-	patch, err := cluster.RestoreProgressPatch(o.firstMemberPVC, m)
+	patch, err := memberpvc.RestoreProgressPatch(o.firstMemberPVC, m)
 	if err != nil {
 		return err
 	}
@@ -289,7 +291,7 @@ func (r *Reconciler) removeProgressAnnotation(ctx context.Context, o *observedRe
 	annotations := map[string]any{plan.AnnotationRestore: nil}
 	if o.plannerState.ProgressMarker.RollbackCause == nil {
 		annotations[resources.AnnotationClusterToken] = o.plannerState.ProgressMarker.ClusterToken
-		cluster.AnnotateCompletedRequests(annotations, cluster.AppendRestore(cluster.CompletedRequestIDs(o.memberPVCs...), o.restore))
+		completed.Annotate(annotations, completed.AppendRestore(completed.RequestIDs(o.memberPVCs...), o.restore))
 	}
 	return r.patchIfUIDMatches(ctx, o.firstMemberPVC, map[string]any{"metadata": map[string]any{
 		"annotations": annotations, "resourceVersion": o.firstMemberPVC.ResourceVersion,

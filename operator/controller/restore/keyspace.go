@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
@@ -37,15 +37,15 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 		Deleting:              k.DeletionTimestamp != nil, ReadyMessage: "it has not reported a status yet",
 	}
 	o.plannerState.Keyspace, o.plannerState.KeyspaceNameConfirmed = f, s.ConfirmKeyspaceName != ""
-	f.RestoreRecorded = cluster.ContainsRestore(cluster.CompletedRequestIDs(k), o.restore)
-	o.plannerState.AlreadyExecuted = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsKeyspaceBootstrapped(k)
+	f.RestoreRecorded = completed.ContainsRestore(completed.RequestIDs(k), o.restore)
+	o.plannerState.AlreadyExecuted = f.RestoreRecorded || f.BootstrapsFromRestore && completed.IsKeyspaceBootstrapped(k)
 	// Check whether the PVCs list this restore as already applied. Skip the check for a keyspace's initial
 	// restore (spec.bootstrap), which must run again if the keyspace is recreated.
 	if !f.BootstrapsFromRestore {
-		if o.memberPVCs, err = r.listMemberPVCs(ctx, cluster.ClusterKeyForKeyspace(k)); err != nil {
+		if o.memberPVCs, err = r.listMemberPVCs(ctx, kube.ClusterKeyForKeyspace(k)); err != nil {
 			return err
 		}
-		o.plannerState.AlreadyExecuted = o.plannerState.AlreadyExecuted || cluster.IsKeyspaceRestoreRecorded(o.restore, o.memberPVCs)
+		o.plannerState.AlreadyExecuted = o.plannerState.AlreadyExecuted || completed.IsKeyspaceRestoreRecorded(o.restore, o.memberPVCs)
 	}
 	if o.cluster, err = r.getClusterHostingKeyspace(ctx, o); err != nil || o.cluster == nil {
 		return err
@@ -76,7 +76,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 // pod settings only within the same namespace, so for a cluster in another namespace, it returns a
 // placeholder with an empty spec.
 func (r *Reconciler) getClusterHostingKeyspace(ctx context.Context, o *observedRestore) (*v1alpha1.MetaStoreCluster, error) {
-	key := cluster.ClusterKeyForKeyspace(o.keyspace)
+	key := kube.ClusterKeyForKeyspace(o.keyspace)
 	if key.Namespace == o.restore.Namespace {
 		return kube.GetOrNil(ctx, r.APIReader, o.restore, key.Name, &v1alpha1.MetaStoreCluster{})
 	}
@@ -106,7 +106,7 @@ func (r *Reconciler) newKeyspaceRestoreJob(o *observedRestore, jobs resources.Re
 func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedRestore) error {
 	for _, pvc := range o.memberPVCs {
 		annotations := map[string]any{}
-		cluster.RecordKeyspaceRestored(annotations, o.restore, o.memberPVCs)
+		completed.RecordKeyspaceRestored(annotations, o.restore, o.memberPVCs)
 		if err := r.patchIfUIDMatches(ctx, pvc, map[string]any{
 			"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion},
 		}); err != nil {
@@ -114,11 +114,11 @@ func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedResto
 		}
 	}
 	annotations := map[string]any{}
-	cluster.AnnotateCompletedRequests(annotations, cluster.AppendRestore(cluster.CompletedRequestIDs(o.keyspace), o.restore))
+	completed.Annotate(annotations, completed.AppendRestore(completed.RequestIDs(o.keyspace), o.restore))
 	// Mark the keyspace as bootstrapped after any restore, so that the restore named in spec.bootstrap cannot
 	// overwrite this data later.
 	if o.keyspace.Spec.Bootstrap != nil {
-		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspace)
+		completed.MarkKeyspaceBootstrapped(annotations, o.keyspace)
 	}
 	return r.patchIfUIDMatches(ctx, o.keyspace,
 		map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})

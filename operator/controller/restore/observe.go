@@ -16,8 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/controller/memberpvc"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
@@ -105,13 +106,13 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 		return err
 	}
 	c := o.cluster
-	requests := cluster.CompletedRequestIDs(o.memberPVCs...)
+	requests := completed.RequestIDs(o.memberPVCs...)
 	f := &restore.ClusterState{
 		HasServedClients: c.Status.ClusterID != "", Paused: c.Spec.Paused, Hibernated: c.Spec.Hibernated,
 		Deleting:  c.DeletionTimestamp != nil,
 		Available: meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable), Revision: c.Status.Revision,
-		QuorumRecoveryApproved:    cluster.IsQuorumRecoveryApproved(c, requests),
-		NextRecoveryApprovalValue: cluster.UnusedQuorumRecoveryApproval(c, requests), ReadyMessage: "it has not reported a status yet",
+		QuorumRecoveryApproved:    completed.IsQuorumRecoveryApproved(c, requests),
+		NextRecoveryApprovalValue: completed.UnusedQuorumRecoveryApproval(c, requests), ReadyMessage: "it has not reported a status yet",
 	}
 	if b := c.Spec.Bootstrap; b != nil {
 		f.BootstrapRestoreName = b.Restore
@@ -135,7 +136,7 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 	o.plannerState.Cluster = f
 	f.RecreatedOnExistingPVCs = !f.HasServedClients && o.clusterIDFromPVCs() != ""
 	f.PVCsTerminating = slices.ContainsFunc(o.memberPVCs, func(pvc *corev1.PersistentVolumeClaim) bool {
-		return pvc.DeletionTimestamp != nil || cluster.IsOwnedByDeletedCluster(pvc, c)
+		return pvc.DeletionTimestamp != nil || kube.IsOwnedByDeletedCluster(pvc, c)
 	})
 	if o.restore.Spec.Mode != v1alpha1.RestoreForceNewCluster {
 		o.memberConfigMap, err = kube.GetOrNil(ctx, r.APIReader, o.restore, resources.ConfigMapName(c.Name), &corev1.ConfigMap{})
@@ -144,7 +145,7 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 	if at := c.Status.Recovery; at != nil {
 		f.QuorumRecovered = !at.StartedAt.Before(&o.restore.CreationTimestamp)
 	}
-	f.QuorumRecoveryInProgress = slices.ContainsFunc(o.memberPVCs, cluster.IsRecoveringQuorum)
+	f.QuorumRecoveryInProgress = slices.ContainsFunc(o.memberPVCs, memberpvc.IsRecoveringQuorum)
 	return nil
 }
 
@@ -154,17 +155,17 @@ func (r *Reconciler) observePVCs(ctx context.Context, o *observedRestore) error 
 	if o.memberPVCs, err = r.listMemberPVCs(ctx, clusterKey); err != nil {
 		return err
 	}
-	completed := cluster.CompletedRequestIDs(o.memberPVCs...)
-	o.plannerState.AlreadyExecuted = cluster.ContainsRestore(completed, o.restore)
+	requests := completed.RequestIDs(o.memberPVCs...)
+	o.plannerState.AlreadyExecuted = completed.ContainsRestore(requests, o.restore)
 	if o.restore.Spec.Mode == v1alpha1.RestoreForceNewCluster {
-		approval := cluster.QuorumRecoveryApprovalID(cluster.QuorumRecoveryApprovalForRestore(o.restore))
-		o.plannerState.AlreadyExecuted = slices.Contains(completed, approval)
+		approval := completed.QuorumRecoveryApprovalID(completed.QuorumRecoveryApprovalForRestore(o.restore))
+		o.plannerState.AlreadyExecuted = slices.Contains(requests, approval)
 	}
 	return nil
 }
 
 func (r *Reconciler) listMemberPVCs(ctx context.Context, clusterKey client.ObjectKey) (all []*corev1.PersistentVolumeClaim, err error) {
-	pvcs, err := cluster.MemberPVCs(ctx, r.APIReader, r.APIReader, clusterKey, cluster.MaxMembers, nil)
+	pvcs, err := memberpvc.List(ctx, r.APIReader, r.APIReader, clusterKey, memberpvc.MaxMembers, nil)
 	for _, ordinal := range slices.Sorted(maps.Keys(pvcs)) {
 		all = append(all, pvcs[ordinal])
 	}
@@ -174,7 +175,7 @@ func (r *Reconciler) listMemberPVCs(ctx context.Context, clusterKey client.Objec
 // clusterIDFromPVCs returns the ID of the cluster whose data the PVCs hold, or "" if none records one.
 func (o *observedRestore) clusterIDFromPVCs() string {
 	for _, pvc := range o.memberPVCs {
-		if id := cluster.ClusterIDOnPVC(pvc); id != "" {
+		if id := memberpvc.ClusterID(pvc); id != "" {
 			return id
 		}
 	}
@@ -186,12 +187,12 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 		return nil
 	}
 	if o.firstMemberPVC, err = kube.GetOrNil(ctx, r.APIReader, o.restore,
-		resources.PVCName(o.restore.Spec.ClusterName, cluster.FirstMemberOrdinal), &corev1.PersistentVolumeClaim{}); err != nil {
+		resources.PVCName(o.restore.Spec.ClusterName, memberpvc.FirstMemberOrdinal), &corev1.PersistentVolumeClaim{}); err != nil {
 		return err
 	}
 	o.plannerState.FirstMemberPVCExists, o.plannerState.FirstMemberPVCTerminating =
 		o.firstMemberPVC != nil, o.firstMemberPVC != nil && o.firstMemberPVC.DeletionTimestamp != nil
-	switch m := cluster.ParseRestoreProgressAnnotation(o.firstMemberPVC); {
+	switch m := memberpvc.ParseRestoreProgressAnnotation(o.firstMemberPVC); {
 	case m == nil:
 	case m.RestoreUID == string(o.restore.UID):
 		o.plannerState.ProgressMarker = m
@@ -219,7 +220,7 @@ func (r *Reconciler) observeFirstMemberPod(ctx context.Context, o *observedResto
 	if o.cluster == nil || o.plannerState.ProgressMarker.Phase != plan.RestoreStarting {
 		return nil
 	}
-	pod, err := kube.GetOrNil(ctx, r.APIReader, o.restore, resources.PodName(o.cluster.Name, cluster.FirstMemberOrdinal), &corev1.Pod{})
+	pod, err := kube.GetOrNil(ctx, r.APIReader, o.restore, resources.PodName(o.cluster.Name, memberpvc.FirstMemberOrdinal), &corev1.Pod{})
 	if pod == nil || err != nil {
 		return err
 	}

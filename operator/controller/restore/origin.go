@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
@@ -60,14 +60,14 @@ func observeOriginal(object *v1alpha1.MetaStoreRestore) *restore.Original {
 
 // lastingRequestID returns the request ID that does not depend on how the source is accessed.
 func lastingRequestID(object *v1alpha1.MetaStoreRestore) string {
-	ids := cluster.RestoreRequestIDs(object)
+	ids := completed.RestoreRequestIDs(object)
 	return ids[len(ids)-1]
 }
 
 // upgradeFinishedRestore updates what an older operator wrote for a finished restore: the PVCs get all of its request
 // IDs, and a skipped restore is reported as healthy.
 func (r *Reconciler) upgradeFinishedRestore(ctx context.Context, object *v1alpha1.MetaStoreRestore) error {
-	if len(cluster.RestoreRequestIDs(object)) > 1 {
+	if len(completed.RestoreRequestIDs(object)) > 1 {
 		if err := r.completeRequestIDsOnPVCs(ctx, object); err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (r *Reconciler) completeRequestIDsOnPVCs(ctx context.Context, object *v1alp
 		if k == nil {
 			return err
 		}
-		key = cluster.ClusterKeyForKeyspace(k)
+		key = kube.ClusterKeyForKeyspace(k)
 	}
 	pvcs, err := r.listMemberPVCs(ctx, key)
 	if err != nil || !isRestoreListedOnPVCs(object, pvcs) {
@@ -102,9 +102,9 @@ func (r *Reconciler) completeRequestIDsOnPVCs(ctx context.Context, object *v1alp
 	for _, pvc := range pvcs {
 		annotations := map[string]any{}
 		if object.Spec.Mode == v1alpha1.RestoreKeyspace {
-			cluster.RecordKeyspaceRestored(annotations, object, pvcs)
+			completed.RecordKeyspaceRestored(annotations, object, pvcs)
 		} else {
-			cluster.AnnotateCompletedRequests(annotations, cluster.AppendRestore(cluster.CompletedRequestIDs(pvcs...), object))
+			completed.Annotate(annotations, completed.AppendRestore(completed.RequestIDs(pvcs...), object))
 		}
 		if err := r.patchIfUIDMatches(ctx, pvc, map[string]any{
 			"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion},

@@ -20,7 +20,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/plan/restore"
@@ -52,7 +51,7 @@ type Reconciler struct {
 	// QueryHighestKeyspaceRevision queries the members of a cluster for the highest revision of any keyspace.
 	QueryHighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
 	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
-	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error)
+	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*member.ClusterConnection, error)
 	// NewRestoreRecordsClient returns a client that reads and writes the list of applied restores, which is
 	// stored in the cluster's own data.
 	NewRestoreRecordsClient func(member.Credentials) member.RestoreRecorder

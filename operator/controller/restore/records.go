@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
@@ -47,7 +47,7 @@ func (r *Reconciler) clusterHasRestoreRecord(
 		return false, err
 	}
 	records := r.NewRestoreRecordsClient(conn.Credentials)
-	for _, id := range cluster.RestoreRequestIDs(object) {
+	for _, id := range completed.RestoreRequestIDs(object) {
 		if found, err := records.IsRestoreRecorded(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), id); found || err != nil {
 			return found, err
 		}
@@ -64,7 +64,7 @@ func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observ
 		return nil
 	}
 	c := &v1alpha1.MetaStoreCluster{}
-	err := r.APIReader.Get(ctx, cluster.ClusterKeyForKeyspace(o.keyspace), c)
+	err := r.APIReader.Get(ctx, kube.ClusterKeyForKeyspace(o.keyspace), c)
 	if err == nil {
 		w.AlreadyExecuted, err = r.clusterHasRestoreRecord(ctx, c, o.restore)
 	}
@@ -126,7 +126,7 @@ func (r *Reconciler) writeRestoreRecord(ctx context.Context, c *v1alpha1.MetaSto
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", c.Name, err)
 	}
 	records := r.NewRestoreRecordsClient(conn.Credentials)
-	for _, id := range cluster.RestoreRequestIDs(object) {
+	for _, id := range completed.RestoreRequestIDs(object) {
 		if err := records.RecordRestore(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), id); err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func (r *Reconciler) getTargetClusterIfKeyspacesEnabled(
 		if k == nil || k.Status.Keyspace == "" {
 			return nil, err
 		}
-		key = cluster.ClusterKeyForKeyspace(k)
+		key = kube.ClusterKeyForKeyspace(k)
 	}
 	c := &v1alpha1.MetaStoreCluster{}
 	if err := r.Client.Get(ctx, key, c); err != nil || c.Spec.Keyspaces == nil {
@@ -164,7 +164,7 @@ func (r *Reconciler) getTargetClusterIfKeyspacesEnabled(
 // isRestoreListedOnPVCs reports whether a cluster's PVCs list a restore as applied.
 func isRestoreListedOnPVCs(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
-		return cluster.IsKeyspaceRestoreRecorded(r, pvcs)
+		return completed.IsKeyspaceRestoreRecorded(r, pvcs)
 	}
-	return cluster.ContainsRestore(cluster.CompletedRequestIDs(pvcs...), r)
+	return completed.ContainsRestore(completed.RequestIDs(pvcs...), r)
 }

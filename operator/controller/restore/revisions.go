@@ -7,7 +7,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/restore"
 )
 
@@ -35,7 +35,7 @@ func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observedRe
 		return fmt.Errorf("list MetaStoreKeyspaces: %w", err)
 	}
 	for i := range list.Items {
-		if k := &list.Items[i]; cluster.ClusterKeyForKeyspace(k) == client.ObjectKeyFromObject(o.cluster) {
+		if k := &list.Items[i]; kube.ClusterKeyForKeyspace(k) == client.ObjectKeyFromObject(o.cluster) {
 			highest = max(highest, k.Status.Revision)
 		}
 	}
