@@ -10,6 +10,13 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
+// These file names are part of the stored format.
+const (
+	dataDirLockFile         = "LOCK"
+	restoreRecordFile       = "RESTORED"
+	replacedDirMarkerPrefix = "REPLACED-"
+)
+
 func mustRename(t *testing.T, from, to string) {
 	t.Helper()
 	if err := os.Rename(from, to); err != nil {
@@ -104,12 +111,12 @@ func TestConcurrentRestoreIsRefused(t *testing.T) {
 	t.Parallel()
 	k := newSwapFixture(t, t.TempDir(), true)
 	running := k.swap(-1)
-	lock, err := running.prepareWorkDir()
+	lock, err := running.PrepareWorkDir()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = lock.Close() }() // the test is over, so a close error does not matter
-	intact := createUserFiles(t, running.workDir, snapshotFile)
+	intact := createUserFiles(t, running.WorkDir, snapshotFile)
 	_, err = k.restore(-1)
 	wantReason(t, "a second restore", err, failure.Failed)
 	intact("a second restore")

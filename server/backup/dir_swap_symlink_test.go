@@ -63,3 +63,8 @@ func TestFinishKeepsTargetOfReplacedSymlink(t *testing.T) {
 		k.wantOnly("finish", "")
 	}
 }
+
+func isSymlink(path string) bool {
+	_, err := os.Readlink(path)
+	return err == nil
+}

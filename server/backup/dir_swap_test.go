@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"metastore.io/metastore/server/backup/dirswap"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -116,12 +117,15 @@ func (k *swapFixture) restore(left int) (*RestoreResult, error) {
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	r.dirSwap.fs = &crashingFS{FS: disk.OS(), left: left}
+	r.dirSwap, err = dirswap.New[RestoreResult](&crashingFS{FS: disk.OS(), left: left}, k.options.MemberConfig.DataDir, k.options.RestoreID)
+	if err != nil {
+		k.t.Fatal(err)
+	}
 	return r.restore(k.t.Context())
 }
 
-func (k *swapFixture) swap(left int) *dataDirSwap {
-	s, err := newDataDirSwap(&crashingFS{FS: disk.OS(), left: left}, k.dir, "w1")
+func (k *swapFixture) swap(left int) *dirswap.Swap[RestoreResult] {
+	s, err := dirswap.New[RestoreResult](&crashingFS{FS: disk.OS(), left: left}, k.dir, "w1")
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -139,7 +143,7 @@ func (k *swapFixture) isOld(dir string) bool {
 }
 
 func (k *swapFixture) isNew(dir string) bool {
-	found, err := k.swap(-1).readRestoreRecord(dir)
+	found, err := k.swap(-1).ReadRecord(dir)
 	return err == nil && found != nil
 }
 
@@ -173,7 +177,7 @@ func TestRestoreSurvivesEveryCrash(t *testing.T) {
 			if exists && !k.isOld(k.dir) && !k.isOld(k.dir+".before-w1") {
 				t.Fatalf("%s: the old data dir is gone", what)
 			}
-			if exists && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.swap(-1).newDataDir) {
+			if exists && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.swap(-1).NewDataDir) {
 				t.Fatalf("%s: nothing is in place, and nothing whole waits for it", what)
 			}
 			for range 2 {
@@ -207,7 +211,7 @@ func TestSoakUndoSurvivesEveryCrash(t *testing.T) {
 			if _, err := k.restore(-1); err != nil {
 				t.Fatal(err)
 			}
-			if err = k.swap(crash).undoRestore(); err != nil && !errors.Is(err, errCrash) {
+			if _, err = k.swap(crash).Undo(); err != nil && !errors.Is(err, errCrash) {
 				t.Fatal(err)
 			}
 			what := fmt.Sprintf("an undo that crashes before change %d", crash)
@@ -237,7 +241,7 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
 		}
-		if err = k.swap(crash).finishRestore(); err != nil && !errors.Is(err, errCrash) {
+		if _, err = k.swap(crash).Finish(); err != nil && !errors.Is(err, errCrash) {
 			t.Fatal(err)
 		}
 		what := fmt.Sprintf("a finish that crashes before change %d", crash)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/dirswap"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/node/config"
@@ -75,7 +76,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreResult, error) {
 type restorer struct {
 	opts        RestoreOptions
 	sourceStore destination.Store
-	dirSwap     *dataDirSwap
+	dirSwap     *dirswap.Swap[RestoreResult]
 	args        restoreArgs
 	// snapshotFingerprint identifies the raw snapshot file being restored, so that a repeated restore can
 	// detect that the file was replaced. It is set when the file is opened.
@@ -99,10 +100,10 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 	if r.sourceStore, err = o.Source.Open(); err != nil {
 		return nil, err
 	}
-	if r.dirSwap, err = newDataDirSwap(disk.OS(), o.MemberConfig.DataDir, o.RestoreID); err != nil {
+	if r.dirSwap, err = dirswap.New[RestoreResult](disk.OS(), o.MemberConfig.DataDir, o.RestoreID); err != nil {
 		return nil, err
 	}
-	r.args, r.opts.MemberConfig.DataDir = newRestoreArgs(o, r.sourceStore), r.dirSwap.newDataDir
+	r.args, r.opts.MemberConfig.DataDir = newRestoreArgs(o, r.sourceStore), r.dirSwap.NewDataDir
 	if err := r.opts.MemberConfig.Validate(); err != nil {
 		return nil, failure.WithReason(failure.InvalidArgument, err)
 	}
@@ -110,27 +111,27 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 }
 
 func (r *restorer) restore(ctx context.Context) (*RestoreResult, error) {
-	record, err := r.dirSwap.findCompletedRestore()
+	record, err := r.dirSwap.FindCompletedRestore()
 	if err != nil {
 		return nil, err
 	}
 	if record != nil {
-		return r.handleRepeatedRestore(ctx, record)
+		return r.handleRepeatedRestore(ctx, (*restoreRecord)(record))
 	}
 	if err := r.sourceStore.CheckAccess(ctx, false); err != nil {
 		return nil, err
 	}
-	lock, err := r.dirSwap.prepareWorkDir()
+	lock, err := r.dirSwap.PrepareWorkDir()
 	if err != nil {
 		return nil, err
 	}
 	done, err := r.buildAndReplaceDataDir(ctx)
 	if failure.ReasonOf(err) == failure.NoSpace {
-		if kept, _ := r.dirSwap.describeKeptDirs(); kept != "" { // the lack of space is the error to report
+		if kept, _ := r.dirSwap.DescribeKeptDirs(); kept != "" { // the lack of space is the error to report
 			err = fmt.Errorf("%w; %s", err, kept)
 		}
 	}
-	if err := errors.Join(err, lock.Close(), r.dirSwap.removeWorkDir()); err != nil {
+	if err := errors.Join(err, lock.Close(), r.dirSwap.RemoveWorkDir()); err != nil {
 		return nil, err
 	}
 	return done, nil
@@ -138,7 +139,7 @@ func (r *restorer) restore(ctx context.Context) (*RestoreResult, error) {
 
 func (r *restorer) buildAndReplaceDataDir(ctx context.Context) (*RestoreResult, error) {
 	source, _ := r.sourceStore.LocalPath(r.opts.BackupName)
-	if err := r.dirSwap.checkReplaceable(source); err != nil {
+	if err := r.dirSwap.CheckReplaceable(source); err != nil {
 		return nil, err
 	}
 	file, done, check, err := r.prepareSnapshot(ctx)
@@ -148,7 +149,7 @@ func (r *restorer) buildAndReplaceDataDir(ctx context.Context) (*RestoreResult, 
 	if err := r.buildDataDir(ctx, file, check, done); err != nil {
 		return nil, replaceTempPathInError(err, file, r.sourceStore, r.opts.BackupName)
 	}
-	return done, r.dirSwap.installNewDataDir()
+	return done, r.dirSwap.Install()
 }
 
 func (r *restorer) buildDataDir(ctx context.Context, file string, check etcdsnap.HashCheck, done *RestoreResult) error {
@@ -168,7 +169,7 @@ func (r *restorer) buildDataDir(ctx context.Context, file string, check etcdsnap
 	if err != nil {
 		return r.withFailureReason(err)
 	}
-	return r.dirSwap.writeRestoreRecord(restoreRecord{
+	return r.dirSwap.WriteRecord(dirswap.Record[RestoreResult]{
 		Result: *done, Args: r.args, SnapshotFingerprint: r.snapshotFingerprint,
 	})
 }
@@ -192,7 +193,7 @@ func (r *restorer) prepareSnapshot(ctx context.Context) (string, *RestoreResult,
 	if r.opts.IsEtcdSnapshot {
 		file, err := r.fetchRawSnapshot(ctx)
 		if err == nil {
-			file, err = decompressSnapshotFile(ctx, file, func() (string, error) { return r.dirSwap.workDir, nil })
+			file, err = decompressSnapshotFile(ctx, file, func() (string, error) { return r.dirSwap.WorkDir, nil })
 		}
 		return file, &RestoreResult{}, etcdsnap.HashIfPresent, err
 	}
@@ -205,8 +206,8 @@ func (r *restorer) prepareSnapshot(ctx context.Context) (string, *RestoreResult,
 		done, r.extractedKeyspaces, err = extractRecoveryPoint(ctx, pitr.Archive{
 			Store: r.sourceStore, Name: r.opts.BackupName, AgeIdentities: keys,
 		}, pitr.NewRecoveryQuery(r.opts.RecoveryTarget, r.opts.TargetRevisionKeyspace, false),
-			r.opts.ExpectedClusterID, r.dirSwap.snapshotPath, r.dirSwap.keyspacesDir, r.opts.Logger)
-		return r.dirSwap.snapshotPath, done, etcdsnap.HashVerifiedByCaller, err
+			r.opts.ExpectedClusterID, r.dirSwap.SnapshotPath, r.dirSwap.KeyspacesDir, r.opts.Logger)
+		return r.dirSwap.SnapshotPath, done, etcdsnap.HashVerifiedByCaller, err
 	}
 	m, err := findManifest(ctx, r.sourceStore, r.opts.BackupName, r.opts.ExpectedClusterID)
 	if err != nil {
@@ -218,18 +219,18 @@ func (r *restorer) prepareSnapshot(ctx context.Context) (string, *RestoreResult,
 		requiredBytes = m.requiredRocksDBRestoreSpaceBytes()
 	}
 	if err == nil {
-		err = checkFreeSpace(r.dirSwap.parentDir(), requiredBytes)
+		err = checkFreeSpace(r.dirSwap.ParentDir(), requiredBytes)
 	}
 	if err == nil {
-		err = extractSnapshot(ctx, r.sourceStore, m, keys, r.dirSwap.snapshotPath)
+		err = extractSnapshot(ctx, r.sourceStore, m, keys, r.dirSwap.SnapshotPath)
 	}
 	if err == nil {
-		err = checkSnapshotMatchesManifest(m, r.dirSwap.snapshotPath)
+		err = checkSnapshotMatchesManifest(m, r.dirSwap.SnapshotPath)
 	}
 	if err == nil {
-		r.extractedKeyspaces, err = extractKeyspaces(ctx, r.sourceStore, m, keys, r.dirSwap.keyspacesDir)
+		r.extractedKeyspaces, err = extractKeyspaces(ctx, r.sourceStore, m, keys, r.dirSwap.KeyspacesDir)
 	}
-	return r.dirSwap.snapshotPath, &RestoreResult{Manifest: m}, etcdsnap.HashVerifiedByCaller, err
+	return r.dirSwap.SnapshotPath, &RestoreResult{Manifest: m}, etcdsnap.HashVerifiedByCaller, err
 }
 
 // fetchRawSnapshot returns the local path of a raw snapshot file. It downloads the file unless the
@@ -241,13 +242,13 @@ func (r *restorer) fetchRawSnapshot(ctx context.Context) (string, error) {
 	}
 	defer func() { _ = source.Close() }() // a close error is harmless after only reading
 	r.snapshotFingerprint = snapshotFingerprint(source, size)
-	if err := checkFreeSpace(r.dirSwap.parentDir(), requiredRestoreSpaceBytes(size)); err != nil {
+	if err := checkFreeSpace(r.dirSwap.ParentDir(), requiredRestoreSpaceBytes(size)); err != nil {
 		return "", err
 	}
 	if p, ok := r.sourceStore.LocalPath(r.opts.BackupName); ok {
 		return p, nil
 	}
-	return r.dirSwap.snapshotPath, downloadToFile(ctx, source, r.dirSwap.snapshotPath)
+	return r.dirSwap.SnapshotPath, downloadToFile(ctx, source, r.dirSwap.SnapshotPath)
 }
 
 func downloadToFile(ctx context.Context, source io.Reader, file string) error {

@@ -2,44 +2,22 @@ package backup
 
 import (
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/dirswap"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/backup/pitr"
-	"metastore.io/metastore/server/sys/disk"
-)
-
-const (
-	// restoreRecordFile holds the restoreRecord. It is the last file that a restore writes to a data
-	// directory, and so marks the directory as complete.
-	restoreRecordFile     = "RESTORED"
-	maxRestoreRecordBytes = 64 << 10
 )
 
 // restoreRecord identifies the restore that created a data directory.
-type restoreRecord struct {
-	RestoreID string `json:"once"`
-	// ReplacedDataDir is true if the restore replaced an existing data directory.
-	ReplacedDataDir bool          `json:"replaced"`
-	Result          RestoreResult `json:"restored"`
-	// Args holds the arguments of the restore. It is nil in records written by older versions.
-	Args restoreArgs `json:"request,omitempty"`
-	// SnapshotFingerprint identifies the raw snapshot file that was restored, if any. It is empty in records
-	// written by older versions.
-	SnapshotFingerprint string `json:"fingerprint,omitempty"`
-}
+type restoreRecord dirswap.Record[RestoreResult]
 
 // restoreArgs maps the name of each command-line argument that affects a restore's result to its value. It is
 // used to check that a retried restore has the same arguments. Credentials are excluded, because they may be
@@ -140,40 +118,4 @@ func (s *restoreRecord) inferLegacyArgs(o RestoreOptions, requested restoreArgs)
 		first["--keyspace"] = until.Keyspace
 	}
 	return first
-}
-
-// readRestoreRecord returns the restore record in dir, or nil if dir was not completed by a restore with this ID.
-func (s *dataDirSwap) readRestoreRecord(dir string) (*restoreRecord, error) {
-	b, err := disk.ReadFile(s.fs, filepath.Join(dir, restoreRecordFile), maxRestoreRecordBytes)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, failure.WrapLocalIOError("read the restore record in "+dir, err)
-	}
-	var record restoreRecord
-	if err := json.Unmarshal(b, &record); err != nil {
-		return nil, failure.Errorf(failure.Failed, "cannot parse %s: %w", filepath.Join(dir, restoreRecordFile), err)
-	}
-	if record.RestoreID != s.restoreID {
-		return nil, nil
-	}
-	return &record, nil
-}
-
-// writeRestoreRecord writes the restore record, which marks the new data directory as complete.
-func (s *dataDirSwap) writeRestoreRecord(content restoreRecord) error {
-	exists, err := s.dirExists(s.dataDir)
-	if err != nil {
-		return err
-	}
-	content.RestoreID, content.ReplacedDataDir = s.restoreID, exists
-	b, err := json.Marshal(content)
-	if err != nil {
-		return failure.WithReason(failure.Failed, err)
-	}
-	if err := disk.WriteFileAtomic(s.fs, s.newDataDir, restoreRecordFile, b); err != nil {
-		return failure.WrapLocalIOError("write the restore record in "+s.newDataDir, err)
-	}
-	return nil
 }

@@ -22,7 +22,7 @@ func (r *restorer) handleRepeatedRestore(ctx context.Context, first *restoreReco
 	if all := first.describeChangedArgs(r.opts, r.args); len(all) > 0 {
 		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s with different arguments: %s; repeat "+
 			"the original arguments, undo that restore, or use a different --once ID",
-			r.opts.RestoreID, r.dirSwap.dataDir, strings.Join(all, ", "))
+			r.opts.RestoreID, r.dirSwap.DataDir, strings.Join(all, ", "))
 	}
 	switch replaced, err := r.wasSourceReplaced(ctx, first); {
 	case err != nil:
@@ -30,11 +30,11 @@ func (r *restorer) handleRepeatedRestore(ctx context.Context, first *restoreReco
 	case replaced:
 		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s to revision %d, and %q in %s has been "+
 			"replaced since; undo that restore, or use a different --once ID",
-			r.opts.RestoreID, r.dirSwap.dataDir, first.Result.Revision, r.opts.BackupName, r.sourceStore)
+			r.opts.RestoreID, r.dirSwap.DataDir, first.Result.Revision, r.opts.BackupName, r.sourceStore)
 	}
 	r.opts.Logger.Info("nothing to do: this restore has already completed", "once", r.opts.RestoreID, "data-dir",
-		r.dirSwap.dataDir, "source", r.opts.BackupName, "revision", first.Result.Revision)
-	return &first.Result, r.dirSwap.removeWorkDir()
+		r.dirSwap.DataDir, "source", r.opts.BackupName, "revision", first.Result.Revision)
+	return &first.Result, r.dirSwap.RemoveWorkDir()
 }
 
 // wasSourceReplaced reports whether the backup or raw snapshot file differs from the one that was restored.

@@ -1,4 +1,6 @@
-package backup
+// Package dirswap replaces a data directory with a restored one, and undoes or finishes the replacement. Every step
+// can be repeated after a crash. The tests of package backup exercise it through real restores.
+package dirswap
 
 import (
 	"errors"
@@ -9,13 +11,14 @@ import (
 	"regexp"
 	"syscall"
 
+	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/sys/disk"
 	"metastore.io/metastore/server/sys/shell"
 )
 
-// dataDirSwap replaces a data directory with a restored one, and can undo the replacement. The new directory is
+// Swap replaces a data directory with a restored one, and can undo the replacement. The new directory is
 // built in a work directory, DIR.metastore-restore-ID, where ID is the value of --once. Each step is a single
 // rename, so the directories themselves show the progress:
 //
@@ -34,13 +37,17 @@ import (
 // Undo renames DIR to .written-ID, and .before-ID back to DIR. If no member has started on .written-ID, it is
 // renamed to .undone-ID and deleted; otherwise it is kept until finish deletes it. Finish renames .before-ID
 // to .old-ID before deleting it, so that an undo never brings back a partially deleted directory.
-type dataDirSwap struct {
-	fs                 disk.FS
-	dataDir, restoreID string
-	// workDir is the restore's temporary directory, and the other three paths are inside it. newDataDir is
-	// the data directory being built. snapshotPath is the decoded snapshot of the default keyspace.
-	// keyspacesDir holds the snapshots of the other keyspaces.
-	workDir, newDataDir, snapshotPath, keyspacesDir                                string
+//
+// R is the result of a restore, which the Record stores as JSON.
+type Swap[R any] struct {
+	fs        disk.FS
+	restoreID string
+	// DataDir is the absolute path of the directory to replace. The exported paths are read-only.
+	DataDir string
+	// WorkDir is the restore's temporary directory, and the other three paths are inside it. NewDataDir is
+	// the data directory being built. SnapshotPath is the decoded snapshot of the default keyspace.
+	// KeyspacesDir holds the snapshots of the other keyspaces.
+	WorkDir, NewDataDir, SnapshotPath, KeyspacesDir                                string
 	previousDataDir, discardedDataDir, retainedAfterUndoDir, discardedAfterUndoDir string
 	// legacyNewDataDir is where older versions built the new data directory.
 	legacyNewDataDir string
@@ -51,7 +58,8 @@ const dataDirLockFile = "LOCK"
 
 var restoreIDPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
-func newDataDirSwap(f disk.FS, dir, restoreID string) (*dataDirSwap, error) {
+// New returns the Swap for dir, without modifying anything. Without a restoreID, it cannot replace an existing directory.
+func New[R any](f disk.FS, dir, restoreID string) (*Swap[R], error) {
 	if dir == "" {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is required")
 	}
@@ -70,18 +78,19 @@ func newDataDirSwap(f disk.FS, dir, restoreID string) (*dataDirSwap, error) {
 	if dir, err = resolveDataDir(dir, suffix); err != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir: %w", err)
 	}
-	s := &dataDirSwap{fs: f, dataDir: dir, restoreID: restoreID}
-	s.workDir, s.legacyNewDataDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
-	s.newDataDir, s.snapshotPath, s.keyspacesDir =
-		filepath.Join(s.workDir, "data"), filepath.Join(s.workDir, snapshotFile), filepath.Join(s.workDir, "keyspaces")
+	s := &Swap[R]{fs: f, DataDir: dir, restoreID: restoreID}
+	s.WorkDir, s.legacyNewDataDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
+	s.NewDataDir, s.SnapshotPath, s.KeyspacesDir =
+		filepath.Join(s.WorkDir, "data"), filepath.Join(s.WorkDir, destination.SnapshotFile), filepath.Join(s.WorkDir, "keyspaces")
 	s.previousDataDir, s.discardedDataDir, s.discardedAfterUndoDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
 	s.retainedAfterUndoDir = dir + ".written" + suffix
 	return s, nil
 }
 
-func (s *dataDirSwap) parentDir() string { return filepath.Dir(s.dataDir) }
+// ParentDir returns the directory that contains the data directory and the work directory.
+func (s *Swap[R]) ParentDir() string { return filepath.Dir(s.DataDir) }
 
-func (s *dataDirSwap) dirExists(dir string) (bool, error) {
+func (s *Swap[R]) dirExists(dir string) (bool, error) {
 	_, err := s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -92,7 +101,7 @@ func (s *dataDirSwap) dirExists(dir string) (bool, error) {
 	return true, nil
 }
 
-func (s *dataDirSwap) requireDirsAbsent(dirs ...string) error {
+func (s *Swap[R]) requireDirsAbsent(dirs ...string) error {
 	for _, dir := range dirs {
 		exists, err := s.dirExists(dir)
 		if err != nil {
@@ -105,15 +114,15 @@ func (s *dataDirSwap) requireDirsAbsent(dirs ...string) error {
 	return nil
 }
 
-func (s *dataDirSwap) dataDirExistsError() error {
-	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.dataDir)
+func (s *Swap[R]) dataDirExistsError() error {
+	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.DataDir)
 }
 
-// findCompletedRestore checks whether a restore with the same ID (--once) has already created the data
+// FindCompletedRestore checks whether a restore with the same ID (--once) has already created the data
 // directory. It returns that restore's record, or nil. If no ID was specified, it fails if the data directory
 // exists.
-func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
-	exists, err := s.dirExists(s.dataDir)
+func (s *Swap[R]) FindCompletedRestore() (*Record[R], error) {
+	exists, err := s.dirExists(s.DataDir)
 	if err != nil {
 		return nil, err
 	}
@@ -123,10 +132,10 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 		}
 		return nil, nil
 	}
-	if record, err := s.readRestoreRecord(s.dataDir); err != nil || record != nil {
+	if record, err := s.ReadRecord(s.DataDir); err != nil || record != nil {
 		return record, err
 	}
-	if undone, err := s.readRestoreRecord(s.retainedAfterUndoDir); err != nil || undone == nil {
+	if undone, err := s.ReadRecord(s.retainedAfterUndoDir); err != nil || undone == nil {
 		return nil, err
 	}
 	// A restore with this ID was undone, but its data directory was retained. Reject a new restore with the
@@ -145,13 +154,13 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 	}
 	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
 		"%s --data-dir=%s --once=%s first, or use a different --once ID",
-		s.restoreID, s.retainedAfterUndoDir, next, shell.Quote(s.dataDir), s.restoreID)
+		s.restoreID, s.retainedAfterUndoDir, next, shell.Quote(s.DataDir), s.restoreID)
 }
 
-// prepareWorkDir rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that
+// PrepareWorkDir rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that
 // directory.
-func (s *dataDirSwap) prepareWorkDir() (io.Closer, error) {
-	if err := s.removeWorkDir(); err != nil {
+func (s *Swap[R]) PrepareWorkDir() (io.Closer, error) {
+	if err := s.RemoveWorkDir(); err != nil {
 		return nil, err
 	}
 	if s.restoreID != "" {
@@ -168,10 +177,10 @@ func (s *dataDirSwap) prepareWorkDir() (io.Closer, error) {
 
 // rollBack reverts a restore by moving the previous data directory back, if there is one. It then deletes the
 // leftover directories of this restore that no client has written to.
-func (s *dataDirSwap) rollBack() error {
+func (s *Swap[R]) rollBack() error {
 	before, err := s.hasPreviousDataDir()
 	if err == nil && before {
-		err = s.renameDir(s.previousDataDir, s.dataDir)
+		err = s.renameDir(s.previousDataDir, s.DataDir)
 	}
 	if err != nil {
 		return err
@@ -179,7 +188,7 @@ func (s *dataDirSwap) rollBack() error {
 	if err := s.removeReplacedDirMarker(); err != nil {
 		return err
 	}
-	if record, err := s.readRestoreRecord(s.legacyNewDataDir); err != nil {
+	if record, err := s.ReadRecord(s.legacyNewDataDir); err != nil {
 		return err
 	} else if record != nil {
 		if err := s.removeDirIfHasMarkerFile(s.legacyNewDataDir, restoreRecordFile); err != nil {
@@ -189,43 +198,43 @@ func (s *dataDirSwap) rollBack() error {
 	return s.removeDirIfCreatedByRestore(s.discardedAfterUndoDir)
 }
 
-// checkReplaceable returns an error unless the existing directory is empty or a MetaStore data directory. It
+// CheckReplaceable returns an error unless the existing directory is empty or a MetaStore data directory. It
 // also rejects a directory that contains the backup being restored. The source argument is the backup's local
 // path, or "" if the backup is not local.
-func (s *dataDirSwap) checkReplaceable(source string) error {
-	if isSymlink(s.dataDir) { // rollBack has just moved back a link that an older version had moved aside
-		return failure.Errorf(failure.Failed, "an interrupted restore of %s was rolled back; run the command again", s.dataDir)
+func (s *Swap[R]) CheckReplaceable(source string) error {
+	if isSymlink(s.DataDir) { // rollBack has just moved back a link that an older version had moved aside
+		return failure.Errorf(failure.Failed, "an interrupted restore of %s was rolled back; run the command again", s.DataDir)
 	}
-	if exists, err := s.dirExists(s.dataDir); err != nil || !exists {
+	if exists, err := s.dirExists(s.DataDir); err != nil || !exists {
 		return err
 	}
-	owned, foreign, err := s.splitEntriesByOwner(s.dataDir)
+	owned, foreign, err := s.splitEntriesByOwner(s.DataDir)
 	if err != nil {
-		return failure.WrapLocalIOError("list "+s.dataDir, err)
+		return failure.WrapLocalIOError("list "+s.DataDir, err)
 	}
 	if !datadir.IsEmptyOrDataDir(owned, foreign) {
 		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is not a MetaStore data directory: it contains %q; --once "+
 			"replaces only a data directory or an empty directory",
-			s.dataDir, append(foreign, owned...)[0])
+			s.DataDir, append(foreign, owned...)[0])
 	}
-	dir, dirErr := filepath.EvalSymlinks(s.dataDir)
+	dir, dirErr := filepath.EvalSymlinks(s.DataDir)
 	resolved, err := filepath.EvalSymlinks(source)
 	if rel, _ := filepath.Rel(dir, resolved); source != "" && dirErr == nil && err == nil && filepath.IsLocal(rel) {
 		return failure.Errorf(failure.InvalidArgument,
-			"the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dataDir)
+			"the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.DataDir)
 	}
 	return nil
 }
 
-// installNewDataDir moves the completed new data directory into place.
-func (s *dataDirSwap) installNewDataDir() error {
+// Install moves the completed new data directory into place.
+func (s *Swap[R]) Install() error {
 	// Delete the extracted snapshots first, so that a later crash does not leak them.
-	for _, unpacked := range []string{s.snapshotPath, s.keyspacesDir} {
+	for _, unpacked := range []string{s.SnapshotPath, s.KeyspacesDir} {
 		if err := s.fs.RemoveAll(unpacked); err != nil {
 			return failure.WrapLocalIOError("remove "+unpacked, err)
 		}
 	}
-	exists, err := s.dirExists(s.dataDir)
+	exists, err := s.dirExists(s.DataDir)
 	if err != nil {
 		return err
 	}
@@ -238,21 +247,21 @@ func (s *dataDirSwap) installNewDataDir() error {
 			return err
 		}
 		defer func() { _ = lock.Close() }() // if Close fails, the lock is released when the process exits
-		if err := s.createMarkerFile(s.dataDir, s.replacedDirMarkerName()); err != nil {
+		if err := s.createMarkerFile(s.DataDir, s.replacedDirMarkerName()); err != nil {
 			return err
 		}
-		if err := s.renameDir(s.dataDir, s.previousDataDir); err != nil {
+		if err := s.renameDir(s.DataDir, s.previousDataDir); err != nil {
 			return errors.Join(err, s.removeReplacedDirMarker())
 		}
 	}
-	return s.renameDir(s.newDataDir, s.dataDir)
+	return s.renameDir(s.NewDataDir, s.DataDir)
 }
 
 // lockDataDir locks the data directory. It fails if a member is running on it.
-func (s *dataDirSwap) lockDataDir() (io.Closer, error) {
-	lock, err := s.fs.Lock(filepath.Join(s.dataDir, dataDirLockFile))
+func (s *Swap[R]) lockDataDir() (io.Closer, error) {
+	lock, err := s.fs.Lock(filepath.Join(s.DataDir, dataDirLockFile))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, failure.Errorf(failure.Failed, "data directory %s is in use by another process", s.dataDir)
+		return nil, failure.Errorf(failure.Failed, "data directory %s is in use by another process", s.DataDir)
 	}
 	if err != nil {
 		return nil, failure.WrapLocalIOError("lock the data directory", err)
@@ -261,17 +270,17 @@ func (s *dataDirSwap) lockDataDir() (io.Closer, error) {
 }
 
 // renameDir durably renames a directory. It fails if the target exists.
-func (s *dataDirSwap) renameDir(from, to string) error {
+func (s *Swap[R]) renameDir(from, to string) error {
 	if err := s.requireDirsAbsent(to); err != nil {
 		return err
 	}
 	err := s.fs.Rename(from, to)
 	if err == nil {
-		err = s.fs.SyncDir(s.parentDir())
+		err = s.fs.SyncDir(s.ParentDir())
 	}
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EXDEV) {
 		return failure.Errorf(failure.InvalidArgument,
-			"--data-dir=%s is a mount point; use a subdirectory of the volume: %w", s.dataDir, err)
+			"--data-dir=%s is a mount point; use a subdirectory of the volume: %w", s.DataDir, err)
 	}
 	if err != nil {
 		return failure.WrapLocalIOError(fmt.Sprintf("rename %s to %s", from, to), err)

@@ -1,4 +1,4 @@
-package backup
+package dirswap
 
 import (
 	"fmt"
@@ -11,19 +11,12 @@ import (
 
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/datadir"
-	"metastore.io/metastore/server/sys/disk"
 	"metastore.io/metastore/server/sys/shell"
 )
 
-// UndoRestore reverts the restore with the given ID. It moves the previous data directory back, if there was
-// one, and deletes the restored directory. If a member has started on the restored directory, it is kept
-// as DIR.written-ID, and notice reports its size and how to delete it. Files that a user added to the
-// restored directory are also kept. UndoRestore is idempotent.
-func UndoRestore(dir, restoreID string) (notice string, err error) {
-	s, err := newDataDirSwapForID(dir, restoreID)
-	if err != nil {
-		return "", err
-	}
+// Undo puts the previous data directory back. The notice describes any data that remains.
+// It requires a restore ID.
+func (s *Swap[R]) Undo() (notice string, err error) {
 	if err := s.undoRestore(); err != nil {
 		return "", err
 	}
@@ -33,30 +26,17 @@ func UndoRestore(dir, restoreID string) (notice string, err error) {
 	return s.describeRetainedUserFiles(), nil
 }
 
-// FinishRestore deletes the data directory that the restore with the given ID replaced, after which
-// UndoRestore is no longer possible. After UndoRestore, it instead deletes the restored directory if that was
-// kept. Files that a user added to the deleted directory are kept, and notice reports where. FinishRestore is
-// idempotent.
-func FinishRestore(dir, restoreID string) (notice string, err error) {
-	s, err := newDataDirSwapForID(dir, restoreID)
-	if err != nil {
-		return "", err
-	}
+// Finish deletes the directory that the restore or its undo has kept. The notice describes any data that remains.
+// It requires a restore ID.
+func (s *Swap[R]) Finish() (notice string, err error) {
 	if err := s.finishRestore(); err != nil {
 		return "", err
 	}
 	return s.describeRetainedUserFiles(), nil
 }
 
-func newDataDirSwapForID(dir, restoreID string) (*dataDirSwap, error) {
-	if restoreID == "" {
-		return nil, failure.Errorf(failure.InvalidArgument, "--once is required: specify the ID of the restore")
-	}
-	return newDataDirSwap(disk.OS(), dir, restoreID)
-}
-
-func (s *dataDirSwap) undoRestore() error {
-	record, err := s.readRestoreRecord(s.dataDir)
+func (s *Swap[R]) undoRestore() error {
+	record, err := s.ReadRecord(s.DataDir)
 	if err != nil {
 		return err
 	}
@@ -76,7 +56,7 @@ func (s *dataDirSwap) undoRestore() error {
 	if err := s.rollBack(); err != nil {
 		return err
 	}
-	if err := s.removeWorkDir(); err != nil {
+	if err := s.RemoveWorkDir(); err != nil {
 		return err
 	}
 	return s.removeRestoredDirIfUnused()
@@ -84,18 +64,18 @@ func (s *dataDirSwap) undoRestore() error {
 
 // moveRestoredDirAside renames the restored data directory to s.retainedAfterUndoDir, so that the previous
 // one can be moved back.
-func (s *dataDirSwap) moveRestoredDirAside() error {
+func (s *Swap[R]) moveRestoredDirAside() error {
 	lock, err := s.lockDataDir()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = lock.Close() }() // if Close fails, the lock is released when the process exits
-	return s.renameDir(s.dataDir, s.retainedAfterUndoDir)
+	return s.renameDir(s.DataDir, s.retainedAfterUndoDir)
 }
 
 // removeRestoredDirIfUnused deletes the restored data directory during an undo, unless a member has started on it.
-func (s *dataDirSwap) removeRestoredDirIfUnused() error {
-	record, err := s.readRestoreRecord(s.retainedAfterUndoDir)
+func (s *Swap[R]) removeRestoredDirIfUnused() error {
+	record, err := s.ReadRecord(s.retainedAfterUndoDir)
 	if err != nil {
 		return err
 	}
@@ -109,8 +89,8 @@ func (s *dataDirSwap) removeRestoredDirIfUnused() error {
 
 // describeRetainedRestoredDir returns a message that tells the user where "backup undo" retained the restored
 // data directory and how to delete it. It returns "" if no directory was retained.
-func (s *dataDirSwap) describeRetainedRestoredDir() (string, error) {
-	record, err := s.readRestoreRecord(s.retainedAfterUndoDir)
+func (s *Swap[R]) describeRetainedRestoredDir() (string, error) {
+	record, err := s.ReadRecord(s.retainedAfterUndoDir)
 	if err != nil || record == nil {
 		return "", err
 	}
@@ -128,11 +108,11 @@ func (s *dataDirSwap) describeRetainedRestoredDir() (string, error) {
 	if err != nil {
 		return "", failure.WrapLocalIOError("measure the restored data directory", err)
 	}
-	old, err := s.dirExists(s.dataDir)
+	old, err := s.dirExists(s.DataDir)
 	if err != nil {
 		return "", err
 	}
-	advice := "to delete it, run metastore backup finish --data-dir=" + shell.Quote(s.dataDir) + " --once=" + s.restoreID
+	advice := "to delete it, run metastore backup finish --data-dir=" + shell.Quote(s.DataDir) + " --once=" + s.restoreID
 	if !old { // without a previous data directory, "backup finish" refuses to delete this one, so do not suggest it
 		advice = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
@@ -142,7 +122,7 @@ func (s *dataDirSwap) describeRetainedRestoredDir() (string, error) {
 
 // describeRetainedUserFiles returns a message that lists the user's files that prevented an old data
 // directory from being deleted, or "" if there are none.
-func (s *dataDirSwap) describeRetainedUserFiles() string {
+func (s *Swap[R]) describeRetainedUserFiles() string {
 	for _, dir := range []string{s.discardedDataDir, s.discardedAfterUndoDir} {
 		owned, foreign, err := s.splitEntriesByOwner(dir)
 		if err == nil && len(foreign) > 0 &&
@@ -156,12 +136,12 @@ func (s *dataDirSwap) describeRetainedUserFiles() string {
 
 // removeDirRetainedByUndo deletes the restored data directory that "backup undo" retained because clients may
 // have written to it.
-func (s *dataDirSwap) removeDirRetainedByUndo() error {
-	exists, err := s.dirExists(s.dataDir)
+func (s *Swap[R]) removeDirRetainedByUndo() error {
+	exists, err := s.dirExists(s.DataDir)
 	if err != nil {
 		return err
 	}
-	record, err := s.readRestoreRecord(s.retainedAfterUndoDir)
+	record, err := s.ReadRecord(s.retainedAfterUndoDir)
 	if err != nil {
 		return err
 	}
@@ -176,13 +156,13 @@ func (s *dataDirSwap) removeDirRetainedByUndo() error {
 	}
 	if !deletionStarted || !exists {
 		return failure.Errorf(failure.Failed, "data directory %s was not created by restore %s; nothing was deleted",
-			s.dataDir, s.restoreID)
+			s.DataDir, s.restoreID)
 	}
 	return s.removeDirIfCreatedByRestore(s.discardedAfterUndoDir)
 }
 
-func (s *dataDirSwap) finishRestore() error {
-	record, err := s.readRestoreRecord(s.dataDir)
+func (s *Swap[R]) finishRestore() error {
+	record, err := s.ReadRecord(s.DataDir)
 	if err != nil {
 		return err
 	}
@@ -209,22 +189,22 @@ func (s *dataDirSwap) finishRestore() error {
 	if err != nil {
 		return err
 	}
-	return s.removeWorkDir()
+	return s.RemoveWorkDir()
 }
 
 // memberMayHaveStarted reports whether a member has started on a restored data directory, or the directory's
 // MARKER file cannot be read. The data itself cannot show that no client wrote to it: a compaction, a revoked
 // lease or a deleted keyspace leaves no trace to compare.
-func (s *dataDirSwap) memberMayHaveStarted(dir string) bool {
+func (s *Swap[R]) memberMayHaveStarted(dir string) bool {
 	m, err := datadir.ReadMetadata(s.fs, dir)
 	return err != nil || m.StartCount > 0
 }
 
-// describeKeptDirs returns a message that lists the data directories that earlier restores keep next to this one,
+// DescribeKeptDirs returns a message that lists the data directories that earlier restores keep next to this one,
 // or "" if there are none.
-func (s *dataDirSwap) describeKeptDirs() (string, error) {
-	names, _, err := s.listDir(s.parentDir())
-	base := filepath.Base(s.dataDir)
+func (s *Swap[R]) DescribeKeptDirs() (string, error) {
+	names, _, err := s.listDir(s.ParentDir())
+	base := filepath.Base(s.DataDir)
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return !strings.HasPrefix(name, base+".written-") && !strings.HasPrefix(name, base+".before-")
 	})
@@ -232,5 +212,5 @@ func (s *dataDirSwap) describeKeptDirs() (string, error) {
 		return "", err
 	}
 	return fmt.Sprintf("earlier restores keep %s in %s; to delete one, run metastore backup finish --data-dir=%s "+
-		"--once=ID with the ID at the end of its name", strings.Join(names, ", "), s.parentDir(), shell.Quote(s.dataDir)), nil
+		"--once=ID with the ID at the end of its name", strings.Join(names, ", "), s.ParentDir(), shell.Quote(s.DataDir)), nil
 }

@@ -1,4 +1,4 @@
-package backup
+package dirswap
 
 import (
 	"errors"
@@ -25,14 +25,14 @@ const (
 	replacedDirMarkerPrefix = "REPLACED-"
 )
 
-func (s *dataDirSwap) replacedDirMarkerName() string { return replacedDirMarkerPrefix + s.restoreID }
+func (s *Swap[R]) replacedDirMarkerName() string { return replacedDirMarkerPrefix + s.restoreID }
 
 func unexpectedDirError(dir string) error {
 	return failure.Errorf(failure.AlreadyExists, "%s already exists and does not belong to this restore; move it elsewhere", dir)
 }
 
 // listDir returns the entries of dir. isDir is false if dir is missing or is a file.
-func (s *dataDirSwap) listDir(dir string) (names []string, isDir bool, err error) {
+func (s *Swap[R]) listDir(dir string) (names []string, isDir bool, err error) {
 	names, err = s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, false, nil
@@ -43,13 +43,13 @@ func (s *dataDirSwap) listDir(dir string) (names []string, isDir bool, err error
 	return names, true, nil
 }
 
-func (s *dataDirSwap) hasMarkerFile(dir, marker string) (bool, error) {
+func (s *Swap[R]) hasMarkerFile(dir, marker string) (bool, error) {
 	names, _, err := s.listDir(dir)
 	return slices.Contains(names, marker), err
 }
 
 // createMarkerFile durably creates an empty marker file.
-func (s *dataDirSwap) createMarkerFile(dir, marker string) error {
+func (s *Swap[R]) createMarkerFile(dir, marker string) error {
 	f, err := s.fs.Create(filepath.Join(dir, marker))
 	if err == nil {
 		err = errors.Join(f.Close(), s.fs.SyncDir(dir))
@@ -62,13 +62,13 @@ func (s *dataDirSwap) createMarkerFile(dir, marker string) error {
 
 // removeReplacedDirMarker removes the REPLACED-ID marker file from a data directory whose replacement was
 // abandoned or undone.
-func (s *dataDirSwap) removeReplacedDirMarker() error {
-	marked, err := s.hasMarkerFile(s.dataDir, s.replacedDirMarkerName())
+func (s *Swap[R]) removeReplacedDirMarker() error {
+	marked, err := s.hasMarkerFile(s.DataDir, s.replacedDirMarkerName())
 	if err != nil || !marked {
 		return err
 	}
-	if err := s.fs.Remove(filepath.Join(s.dataDir, s.replacedDirMarkerName())); err != nil {
-		return failure.WrapLocalIOError("remove the marker file from "+s.dataDir, err)
+	if err := s.fs.Remove(filepath.Join(s.DataDir, s.replacedDirMarkerName())); err != nil {
+		return failure.WrapLocalIOError("remove the marker file from "+s.DataDir, err)
 	}
 	return nil
 }
@@ -76,15 +76,15 @@ func (s *dataDirSwap) removeReplacedDirMarker() error {
 // hasPreviousDataDir reports whether s.previousDataDir holds the data directory that this restore replaced.
 // It returns an error if the path holds an unrelated directory. The directory is identified by its marker
 // file or, for restores by older versions that wrote no marker, by the restore record.
-func (s *dataDirSwap) hasPreviousDataDir() (bool, error) {
+func (s *Swap[R]) hasPreviousDataDir() (bool, error) {
 	if exists, err := s.dirExists(s.previousDataDir); err != nil || !exists {
 		return false, err
 	}
 	if marked, err := s.hasMarkerFile(s.previousDataDir, s.replacedDirMarkerName()); err != nil || marked {
 		return marked, err
 	}
-	for _, dir := range []string{s.dataDir, s.legacyNewDataDir, s.retainedAfterUndoDir, s.discardedAfterUndoDir} {
-		record, err := s.readRestoreRecord(dir)
+	for _, dir := range []string{s.DataDir, s.legacyNewDataDir, s.retainedAfterUndoDir, s.discardedAfterUndoDir} {
+		record, err := s.ReadRecord(dir)
 		if err != nil {
 			return false, err
 		}
@@ -96,33 +96,33 @@ func (s *dataDirSwap) hasPreviousDataDir() (bool, error) {
 }
 
 // createWorkDir creates and locks the work directory.
-func (s *dataDirSwap) createWorkDir() (io.Closer, error) {
-	if err := s.requireDirsAbsent(s.workDir); err != nil {
+func (s *Swap[R]) createWorkDir() (io.Closer, error) {
+	if err := s.requireDirsAbsent(s.WorkDir); err != nil {
 		return nil, err
 	}
-	if err := s.fs.MkdirAll(s.workDir); err != nil {
-		return nil, failure.WrapLocalIOError("create "+s.workDir, err)
+	if err := s.fs.MkdirAll(s.WorkDir); err != nil {
+		return nil, failure.WrapLocalIOError("create "+s.WorkDir, err)
 	}
-	if err := s.createMarkerFile(s.workDir, workDirMarkerFile); err != nil {
-		return nil, errors.Join(err, s.removeWorkDir())
+	if err := s.createMarkerFile(s.WorkDir, workDirMarkerFile); err != nil {
+		return nil, errors.Join(err, s.RemoveWorkDir())
 	}
 	return s.lockWorkDir()
 }
 
-func (s *dataDirSwap) lockWorkDir() (io.Closer, error) {
-	lock, err := s.fs.Lock(filepath.Join(s.workDir, workDirMarkerFile))
+func (s *Swap[R]) lockWorkDir() (io.Closer, error) {
+	lock, err := s.fs.Lock(filepath.Join(s.WorkDir, workDirMarkerFile))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, failure.Errorf(failure.Failed, "another restore is running in %s", s.workDir)
+		return nil, failure.Errorf(failure.Failed, "another restore is running in %s", s.WorkDir)
 	}
 	if err != nil {
-		return nil, failure.WrapLocalIOError("lock "+s.workDir, err)
+		return nil, failure.WrapLocalIOError("lock "+s.WorkDir, err)
 	}
 	return lock, nil
 }
 
-// removeWorkDir deletes the work directory. It fails if a running restore is using the directory.
-func (s *dataDirSwap) removeWorkDir() error {
-	marked, err := s.hasMarkerFile(s.workDir, workDirMarkerFile)
+// RemoveWorkDir deletes the work directory. It fails if a running restore is using the directory.
+func (s *Swap[R]) RemoveWorkDir() error {
+	marked, err := s.hasMarkerFile(s.WorkDir, workDirMarkerFile)
 	if err != nil {
 		return err
 	}
@@ -132,16 +132,16 @@ func (s *dataDirSwap) removeWorkDir() error {
 			return err
 		}
 		// Close the lock file first: NFS cannot delete an open file.
-		if err := errors.Join(s.removeAllExceptMarker(s.workDir, workDirMarkerFile), lock.Close()); err != nil {
-			return failure.WrapLocalIOError("remove "+s.workDir, err)
+		if err := errors.Join(s.removeAllExceptMarker(s.WorkDir, workDirMarkerFile), lock.Close()); err != nil {
+			return failure.WrapLocalIOError("remove "+s.WorkDir, err)
 		}
 	}
-	return s.removeDirIfHasMarkerFile(s.workDir, workDirMarkerFile)
+	return s.removeDirIfHasMarkerFile(s.WorkDir, workDirMarkerFile)
 }
 
 // removeDirIfCreatedByRestore deletes dir if this restore created it.
-func (s *dataDirSwap) removeDirIfCreatedByRestore(dir string) error {
-	record, err := s.readRestoreRecord(dir)
+func (s *Swap[R]) removeDirIfCreatedByRestore(dir string) error {
+	record, err := s.ReadRecord(dir)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (s *dataDirSwap) removeDirIfCreatedByRestore(dir string) error {
 // removeDirIfHasMarkerFile deletes dir if it contains the given marker file or is empty, and otherwise does nothing.
 // The marker file is deleted last, so that an interrupted deletion can be retried. If dir contains files that
 // neither a member nor a restore created, those files and the marker file are kept.
-func (s *dataDirSwap) removeDirIfHasMarkerFile(dir, marker string) error {
+func (s *Swap[R]) removeDirIfHasMarkerFile(dir, marker string) error {
 	names, isDir, err := s.listDir(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
 		return err
@@ -165,7 +165,7 @@ func (s *dataDirSwap) removeDirIfHasMarkerFile(dir, marker string) error {
 		err = s.removeOwnedFiles(dir, marker)
 	}
 	if err == nil {
-		err = s.fs.SyncDir(s.parentDir())
+		err = s.fs.SyncDir(s.ParentDir())
 	}
 	if err != nil {
 		return failure.WrapLocalIOError("remove "+dir, err)
@@ -173,7 +173,7 @@ func (s *dataDirSwap) removeDirIfHasMarkerFile(dir, marker string) error {
 	return nil
 }
 
-func (s *dataDirSwap) removeOwnedFiles(dir, marker string) error {
+func (s *Swap[R]) removeOwnedFiles(dir, marker string) error {
 	owned, foreign, err := s.splitEntriesByOwner(dir)
 	if err != nil {
 		return err
@@ -194,7 +194,7 @@ func (s *dataDirSwap) removeOwnedFiles(dir, marker string) error {
 
 // splitEntriesByOwner splits the entries of dir into those that a member or a restore created (owned) and all
 // others (foreign).
-func (s *dataDirSwap) splitEntriesByOwner(dir string) (owned, foreign []string, err error) {
+func (s *Swap[R]) splitEntriesByOwner(dir string) (owned, foreign []string, err error) {
 	owned, others, err := datadir.ClassifyEntries(s.fs, dir)
 	for _, name := range others {
 		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workDirMarkerFile ||
@@ -208,7 +208,7 @@ func (s *dataDirSwap) splitEntriesByOwner(dir string) (owned, foreign []string, 
 }
 
 // removeAllExceptMarker durably deletes everything in dir except the given marker file.
-func (s *dataDirSwap) removeAllExceptMarker(dir, marker string) error {
+func (s *Swap[R]) removeAllExceptMarker(dir, marker string) error {
 	names, err := s.fs.List(dir)
 	if err != nil {
 		return err
