@@ -174,7 +174,7 @@ func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state
 func findReplacedKeyspace(target state.KeyspaceID, first *state.Machine, others []*state.Machine) *state.Keyspace {
 	for _, m := range append([]*state.Machine{first}, others...) {
 		for _, k := range m.Keyspaces() {
-			if k.Info().FrozenForTargetID == target {
+			if k.IsFrozenFor(target) {
 				return k
 			}
 		}

@@ -47,10 +47,11 @@ func (cat *Catalog) AwaitKeyspace(ctx context.Context, name string) error {
 // CreateKeyspace returns both a keyspace and an error, the keyspace is in the catalog but its group has not
 // created it yet.
 func (cat *Catalog) CreateKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
-	if i.Importing || cat.minRevisionForKeyspaceName(i.Name) == 0 {
+	importing := i.Stage().IsFilling()
+	if importing || cat.minRevisionForKeyspaceName(i.Name) == 0 {
 		// Try to create the keyspace directly. ErrNameUsedByDeletedKeyspace means that a deleted keyspace had the
 		// same name, which this member did not know yet; that case is handled below.
-		if k, err := cat.createKeyspace(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrNameUsedByDeletedKeyspace) {
+		if k, err := cat.createKeyspace(ctx, caller, i); importing || !errors.Is(err, state.ErrNameUsedByDeletedKeyspace) {
 			return k, err
 		}
 	}
@@ -95,7 +96,7 @@ func (cat *Catalog) minRevisionForKeyspaceName(name string) int64 {
 }
 
 func (cat *Catalog) createKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
-	c := state.NewCreateKeyspaceInGroupCommand(cat.groups.leastLoadedGroup(), i.Name, i.Settings, i.Importing)
+	c := state.NewCreateKeyspaceInGroupCommand(cat.groups.leastLoadedGroup(), i.Name, i.Settings, i.Stage().IsFilling())
 	c.Caller = caller
 	r, _, err := cat.first().Propose(ctx, c)
 	if err = cmp.Or(err, r.Err); err != nil {

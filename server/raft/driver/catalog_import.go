@@ -113,7 +113,7 @@ func (cat *Catalog) AbortOrphanedImports(ctx context.Context) error {
 // which the keyspace to be replaced is frozen and rejects writes.
 func (cat *Catalog) isRestoreInFinalPhase(target *state.Keyspace) bool {
 	source := cat.groups.lookupKeyspaceInOwningGroup(cat.machine().KeyspaceByID(target.Info().ReplacesID))
-	return target.Stage().IsDuplicate() && source != nil && source.Info().FrozenForTargetID == target.ID()
+	return target.Stage().IsDuplicate() && source != nil && source.IsFrozenFor(target.ID())
 }
 
 // unfinishedImports returns the keyspaces that are being imported or restored. It returns nil if this member

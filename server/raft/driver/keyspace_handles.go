@@ -83,8 +83,7 @@ func (g *Groups) transferAuthTokens() (incomplete bool) {
 	for _, d := range g.Drivers() {
 		for _, k := range d.stateMachine.Load().Keyspaces() {
 			i := k.Info()
-			// A superseded keyspace still names the copy that it was frozen for.
-			if i.FrozenForTargetID == 0 || i.Stage() == state.StageFrozenForDelete {
+			if !i.WasFrozenForCopy() {
 				continue
 			}
 			target := catalog.KeyspaceByID(i.FrozenForTargetID)

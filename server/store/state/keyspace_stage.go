@@ -54,6 +54,15 @@ func (i *KeyspaceInfo) Stage() Stage {
 	return StageFrozenForCopy
 }
 
+// WasFrozenForCopy reports whether FrozenForTargetID is set, other than for a pending deletion. Unlike StageFrozenForCopy,
+// it stays true in later stages: a superseded keyspace still names the copy that it was frozen for.
+func (i *KeyspaceInfo) WasFrozenForCopy() bool {
+	return i.FrozenForTargetID != 0 && i.Stage() != StageFrozenForDelete
+}
+
+// IsFrozenFor reports whether the keyspace was frozen for the copy target, even if it has been superseded since.
+func (k *Keyspace) IsFrozenFor(target KeyspaceID) bool { return k.Info().FrozenForTargetID == target }
+
 // Stage returns the stage of the keyspace's entry in its Raft group.
 func (k *Keyspace) Stage() Stage { return k.Info().Stage() }
 
