@@ -218,30 +218,26 @@ func TestPermissionsAreCheckedAgain(t *testing.T) {
 	a := serveAuthed(t, auth.TokenScheme{})
 	u := a.as(t, "u", "secret")
 	md, _ := metadata.FromOutgoingContext(u)
-	authz, err := a.s.defaultKeyspace.authorizer.AuthorizeRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
-	if err != nil || authz.RecheckAuthRevision() != nil {
+	granted, err := a.s.defaultKeyspace.authorizer.AuthorizeRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
+	if err != nil || granted.RecheckAuthRevision() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.RoleAdd(a.as(t, "root", "top-secret"), &pb.AuthRoleAddRequest{Name: "other"}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after a change", authz.RecheckAuthRevision(), rpctypes.ErrGRPCAuthOldRevision)
+	wantErr(t, "after a change", granted.RecheckAuthRevision(), rpctypes.ErrGRPCAuthOldRevision)
 
 	if _, err := a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if authz, err = a.s.defaultKeyspace.authorizer.AuthorizeRange(
-		t.Context(),
-		[]byte("a"),
-		nil,
-	); err != nil ||
-		authz.RecheckAuthRevision() != nil {
+	granted, err = a.s.defaultKeyspace.authorizer.AuthorizeRange(t.Context(), []byte("a"), nil)
+	if err != nil || granted.RecheckAuthRevision() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after authentication was switched on", authz.RecheckAuthRevision(), rpctypes.ErrGRPCUserEmpty)
+	wantErr(t, "after authentication was switched on", granted.RecheckAuthRevision(), rpctypes.ErrGRPCUserEmpty)
 }
 
 // Gateway clients send their token in an HTTP header.

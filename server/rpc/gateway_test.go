@@ -48,7 +48,7 @@ func TestGateway(t *testing.T) {
 		t.Fatal(err)
 	}
 	const large = 1 << 20
-	s.services.ResponseBudget = budget.New(4*large, 4*large, nil)
+	*s.services.ResponseBudget = *budget.New(4*large, 4*large, nil) // in place, because the dispatcher shares it
 	g := grpcserver.NewServer(s.TransportOptions(insecure.NewCredentials()))
 	s.Register(g)
 	gateway, err := s.NewGateway(g)

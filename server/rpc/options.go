@@ -127,6 +127,9 @@ func (o Options) withDefaults() Options {
 	setDefaultIfZero(&o.SlowRequestThreshold, 300*time.Millisecond)
 	setDefaultIfZero(&o.MinLeaseTTLSeconds, 1)
 	setDefaultIfZero(&o.LeaderLossTimeout, 3*time.Second)
+	if o.Keyspaces == nil {
+		o.KeyspaceDomains = nil
+	}
 	if o.MetricsRegistry == nil {
 		o.MetricsRegistry = prometheus.NewRegistry()
 		o.MetricsRegistry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

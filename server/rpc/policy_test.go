@@ -96,6 +96,8 @@ func TestPolicyTableMatchesServices(t *testing.T) {
 			t.Errorf("%s has no audit rule", name)
 		case p.Tenants && tenant.target.ServiceOf(name) == nil:
 			t.Errorf("%s allows tenants, but they do not have its service", name)
+		case p.Tenants && strings.Contains(name, ".Keyspaces/") && name != metastorepb.Keyspaces_Import_FullMethodName:
+			t.Errorf("%s allows tenants, but their service has only Import", name)
 		case strings.HasPrefix(name, "/metastore.v1.Usage/"): // any user may call it, for the keys that they may read
 		case strings.HasPrefix(name, "/metastore.") && !p.AdminCA:
 			t.Errorf("%s ignores --admin-trusted-ca-file", name)

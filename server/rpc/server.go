@@ -167,6 +167,7 @@ func (s *Server) newServices() *service.Member {
 		QuotaBytes:             o.QuotaBytes,
 		ClusterStartUnixMillis: o.ClusterStartUnixMillis,
 		CallPeerTop:            o.CallPeerTop,
+		Now:                    time.Now,
 		EngineSize:             s.engineSize,
 		RequestBudget:          budget.New(inFlightBytes, o.RequestBudgetBytes, nil),
 		ResponseBudget:         budget.New(o.ResponseBudgetBytes, o.ResponseBudgetBytes, pace.NewForResourceHolder),

@@ -35,7 +35,7 @@ type tenant struct {
 	limits *limits.Tenant
 	// restoreLock is held while the tenant restores the keyspace through this member.
 	restoreLock chan struct{}
-	// httpHandler returns the handler for the HTTP endpoints other than the gateway, which few tenants use.
+	// httpHandler returns the handler for the HTTP endpoints other than the gateway. It is built on first use.
 	httpHandler func() http.Handler
 }
 

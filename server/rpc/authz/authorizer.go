@@ -67,7 +67,7 @@ func (a *Authorizer) isTenant() bool { return a != a.cluster }
 // IsEnabled reports whether the keyspace has authentication enabled.
 func (a *Authorizer) IsEnabled() bool { return a.backend.Keyspace().Auth().Enabled() }
 
-// CheckCaller applies the policy's policy.CallerRule.
+// CheckCaller applies the row's CallerRule.
 func (a *Authorizer) CheckCaller(ctx context.Context, p *policy.Row, request any) error {
 	rule := p.Caller
 	if p.AnyUserIf.Matches(request) {

@@ -24,7 +24,7 @@ func (a *Authorizer) IdentifyCaller(ctx context.Context) (auth.Identity, error) 
 		return a.identifyClusterAdmin(ctx, users)
 	}
 	if a.isTenant() && users.Enabled() && call.HasKeyspaceHeader(ctx) {
-		// Routing has verified that the caller is a cluster administrator.
+		// limits.Tenant has verified that the caller is a cluster administrator.
 		return auth.Identity{User: "root", Revision: users.Revision()}, nil
 	}
 	return a.identifyUserWithCache(ctx, users)

@@ -55,8 +55,7 @@ func (b *Budget) NewReservationForConn(ctx context.Context, conn string) Reserva
 	return Reservation{budget: b, ctx: ctx, clientKey: clientKey{remoteAddr: conn}}
 }
 
-// SetKeyspaceID attributes the reservation to a keyspace other than the default one. It must be called before
-// Grow.
+// SetKeyspaceID attributes the reservation to a keyspace; 0 is the default one. It must be called before Grow.
 func (d *Reservation) SetKeyspaceID(keyspace uint32) { d.keyspaceID = keyspace }
 
 // SizeBytes returns the total size that was passed to Grow.

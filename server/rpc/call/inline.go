@@ -18,12 +18,11 @@ import (
 //
 // Waking a goroutine costs more than a put or a get, so small KV requests are served inline: their handlers
 // run on the goroutine that reads the connection, which must never block. Before a handler blocks, it calls
-// SuspendIfInline. An inline handler then returns without side effects, and the RPC resumes in one of three
-// ways:
+// SuspendIfInline. An inline handler then returns early, and the RPC continues in one of three ways:
 //
 //	needsGoroutine    the handler runs again on a goroutine that may block
 //	needsReadBarrier  the handler runs again inline after a shared read barrier (read_batcher.go)
-//	needsCommit       the goroutine that applies the command sends the response (inline_write.go)
+//	needsCommit       the handler has proposed its command, and the apply goroutine responds (inline_write.go)
 //
 // Without inline handling, puts and gets from 1,000 clients cost about twice the CPU (make bench
 // WORKLOAD=put-1000,get-1000).

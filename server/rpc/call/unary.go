@@ -15,7 +15,7 @@ import (
 
 // Target is the keyspace that a unary RPC is addressed to. It is safe for concurrent use.
 type Target interface {
-	// Serve admits the RPC and runs its handler. If the handler suspends the RPC, Serve is called again later.
+	// Serve admits the RPC and runs its handler. If the handler suspends the RPC, Serve may be called again later.
 	Serve(c *Unary) (any, error)
 	// Finish is called once for every RPC, and returns its final outcome. It must not block.
 	Finish(c *Unary, response any, err error) (any, error)

@@ -59,7 +59,7 @@ func (rec *Recorder) recordAuditEntry(r Request, rule *policy.AuditRule) {
 			RangeEnd: escapeForLog(access.rangeEnd, maxAuditedKeyBytes),
 		}
 		e.Keys = append(e.Keys, k)
-		size = size + k.SizeBytes()
+		size += k.SizeBytes()
 		return true
 	})
 	rec.opts.AuditLog.Record(e, isDurable)

@@ -33,7 +33,7 @@ type Recorder struct {
 func New(o Options) *Recorder { return &Recorder{opts: o, failedLogins: newFailedLoginLimiter()} }
 
 // Record is the one place through which every finished request passes. It may run on the goroutine that
-// reads a connection or applies Raft entries, so an observer must not block. An observer that is disabled must not
+// reads a connection or applies Raft entries, so it must not block. An output that is disabled must not
 // allocate or lock.
 func (rec *Recorder) Record(r Request) {
 	rec.auditRequest(r)

@@ -21,7 +21,7 @@ type Users interface {
 
 // Request describes a request that was served or refused: a unary RPC, a whole stream, or the creation of
 // one watcher. It is passed by value, so that it stays on the stack. Its messages may be reused once Record
-// returns, so an observer copies what it keeps.
+// returns, so the Recorder copies what it keeps.
 type Request struct {
 	Ctx context.Context
 	// Users belongs to the keyspace that the request reached, which is the default one if routing failed.
@@ -30,9 +30,9 @@ type Request struct {
 	// Request is the first message of a stream. It is nil for a bidirectional stream, and for a stream that was
 	// refused before its first message.
 	Request any
-	// Response is nil for a stream. It may be a nil pointer if err is set.
+	// Response is nil for a stream. It may be a nil pointer if Err is set.
 	Response any
-	// EncodedResponseBytes is the size of the key-value pairs that are sent in addition to response.
+	// EncodedResponseBytes is the size of the key-value pairs that are sent in addition to Response.
 	EncodedResponseBytes int
 	Err                  error
 	StartTime            time.Time

@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"time"
 
 	"metastore.io/metastore/server/rpc/call"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -41,7 +40,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 			return err
 		}
 		resp, err = changefeed.ReadChanges(sources, r,
-			changefeed.ReadOptions{ClusterID: s.backend.Status().ClusterID, MaxResponseBytes: maxBytes, Now: time.Now()})
+			changefeed.ReadOptions{ClusterID: s.backend.Status().ClusterID, MaxResponseBytes: maxBytes, Now: s.member.Now()})
 		return err
 	})
 	if err != nil {
@@ -52,7 +51,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	}
 	if since := s.member.ClusterStartUnixMillis; since != 0 {
 		resp.DataSince = since
-		resp.DataAgeMillis = time.Now().UnixMilli() - since
+		resp.DataAgeMillis = s.member.Now().UnixMilli() - since
 	}
 	return resp, nil
 }

@@ -37,7 +37,8 @@ func (s *kvServer) readRangeEncoded(c *call.Unary, k *state.Keyspace, r *pb.Rang
 		}
 		memory = new(state.RangeResponseBuffer)
 	}
-	if resp, c.EncodedResponseKVs, err = k.RangeEncoded(r, c.ReserveMemoryFunc(), memory); errors.Is(err, mvcc.ErrWouldBlock) {
+	resp, c.EncodedResponseKVs, err = k.RangeEncoded(r, c.ReserveMemoryFunc(), memory)
+	if c.IsInline() && errors.Is(err, mvcc.ErrWouldBlock) {
 		err = call.SuspendIfInline(c)
 	}
 	return resp, err

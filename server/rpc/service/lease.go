@@ -141,7 +141,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, r *pb.LeaseLeasesRequest)
 	if err != nil {
 		return nil, err
 	}
-	ids := m.Leases().IDsSortedByExpiry(time.Now())
+	ids := m.Leases().IDsSortedByExpiry(s.member.Now())
 	grant, err := s.authorizeForwardable(ctx, newLeasePermissionCheck(m, ids...))
 	if err != nil {
 		return nil, err

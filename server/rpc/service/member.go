@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"log/slog"
+	"time"
 
 	"google.golang.org/grpc/health"
 
@@ -31,6 +32,7 @@ type Options struct {
 	QuotaBytes             int64
 	ClusterStartUnixMillis int64
 	CallPeerTop            func(ctx context.Context, id uint64, request []byte) ([]byte, error)
+	Now                    func() time.Time
 	// EngineSize returns the space usage of all storage engines.
 	EngineSize func() engine.SpaceUsage
 

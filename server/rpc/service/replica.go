@@ -63,7 +63,7 @@ func (s *Keyspace) awaitCurrentUsers(ctx context.Context, identity auth.Identity
 	return s.member.Replicas.AwaitCurrentUsers(ctx, s.backend)
 }
 
-// authorizeForwardable is like Authorize, for a read that a replica forwards.
+// authorizeForwardable is like Authorizer.Authorize, for a read that a replica forwards.
 func (s *Keyspace) authorizeForwardable(ctx context.Context, check authz.PermissionCheck) (authz.Grant, error) {
 	grant, err := s.authorizer.Authorize(ctx, check)
 	if err != nil || !s.isReplica() {
