@@ -21,7 +21,10 @@ func TestOnlyTheOldClusterStopsAMember(t *testing.T) {
 		"a reused address":           {"t", "b", "http://a:2380", false},
 		"a stale DNS record":         {"t", "a", "http://a.other:2380", false},
 	} {
-		info := peer.ClusterInfo{InitialClusterToken: other.token, Members: []peer.MemberInfo{{Name: other.name, PeerURLs: []string{other.url}}}}
+		info := peer.ClusterInfo{
+			InitialClusterToken: other.token,
+			Members:             []peer.MemberInfo{{Name: other.name, PeerURLs: []string{other.url}}},
+		}
 		if got := hasRunInCluster(c, info); got != other.want {
 			t.Errorf("%s: got %t", name, got)
 		}

@@ -100,7 +100,8 @@ func (d *Dir) CommitEtcdConversion() error {
 		return err
 	}
 	m := d.Metadata()
-	if err := d.writeEtcdDBPlaceholder(etcdDBPlaceholder{ID: m.EtcdConversionID, ClusterID: m.ClusterID, MemberID: m.MemberID}); err != nil {
+	placeholder := etcdDBPlaceholder{ID: m.EtcdConversionID, ClusterID: m.ClusterID, MemberID: m.MemberID}
+	if err := d.writeEtcdDBPlaceholder(placeholder); err != nil {
 		return err
 	}
 	return d.FinishEtcdConversion()

@@ -184,7 +184,8 @@ func (w *walSummary) checkWritesApplied(applied uint64) error {
 		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, but the database has applied entries only up to index %d",
 			w.snapshotIndex, applied)
 	case len(w.unappliedWrites) > 0:
-		return fmt.Errorf("etcd's WAL has %d writes after index %d, the last index applied to the database", len(w.unappliedWrites), applied)
+		return fmt.Errorf("etcd's WAL has %d writes after index %d, the last index applied to the database",
+			len(w.unappliedWrites), applied)
 	}
 	return nil
 }

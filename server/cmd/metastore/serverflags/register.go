@@ -75,7 +75,8 @@ func (f *Flags) registerMetaStoreFlags(fs *pflag.FlagSet) {
 func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
-	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default ${name}.metastore, or ${name}.etcd when started as etcd).")
+	fs.StringVar(&c.DataDir, "data-dir", "",
+		"Path to the data directory (default ${name}.metastore, or ${name}.etcd when started as etcd).")
 	f.urlListVar(fs, &c.ListenClientURLs, "listen-client-urls", "http://localhost:2379", "List of URLs to listen on for client traffic.")
 	f.urlListVar(fs, &c.ListenClientHTTPURLs, "listen-client-http-urls", "", "List of URLs to listen on for HTTP client traffic. If set, "+
 		"--listen-client-urls serves only gRPC.")
