@@ -130,7 +130,7 @@ func TestCheckRejectsNonDataDirs(t *testing.T) {
 	wantCode(t, dir, of("missing"), exit.InvalidUsage, "missing")
 	wantCode(t, dir, of("file"), exit.InvalidUsage, "not a directory")
 	wantCode(t, dir, of("empty"), exit.DataLost, "is empty")
-	wantCode(t, dir, of("etcd"), exit.WrongDataDir, "metastore snapshot restore "+filepath.Join(dir, "etcd/member/snap/db"))
+	wantCode(t, dir, of("etcd"), exit.WrongDataDir, "--convert-etcd-data")
 	wantCode(t, dir, of("other"), exit.WrongDataDir, "is not a MetaStore data directory")
 	wantCode(t, dir, of("nonsense"), exit.DataCorrupt, "MARKER")
 

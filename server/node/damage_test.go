@@ -335,7 +335,8 @@ func readMember(n *Node) (content, error) {
 	}
 	if err != nil {
 		if recorded := n.dataDir.RequireNoLatentCorruption(); recorded != nil {
-			return nil, recorded // A hash has found the corruption, which does not stop the only member.
+			// A hash has found the corruption. The member exits with this error only once it is not needed.
+			return nil, latentCorruptionExit(recorded)
 		}
 		if err := <-failed; !errors.Is(err, context.DeadlineExceeded) {
 			return nil, err // Return the error that stopped the member, instead of the read error.
