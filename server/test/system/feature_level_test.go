@@ -36,6 +36,10 @@ func TestFinishUpgrade(t *testing.T) {
 		}
 	}
 	put()
+	newestLevel := fmt.Sprintf("  level %d\n", state.MaxSupportedFeatureLevel)
+	if strings.Count(upgradeCommand(t, newest, "status", true), newestLevel) == len(members) {
+		t.Skip("the older version has the newest feature level, so there is no upgrade to finish")
+	}
 	allSupportNewest := fmt.Sprint("all members support level ", state.MaxSupportedFeatureLevel)
 	refusal := members[0].Name + " runs an older version"
 	if out := upgradeCommand(t, newest, "finish", false); !strings.Contains(out, refusal) {
