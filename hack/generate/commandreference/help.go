@@ -21,13 +21,15 @@ type command struct {
 	subcommands []*command
 }
 
-type flag struct{ name, shorthand, valueType, defaultValue, usage string }
+type flag struct{ name, shorthand, valueType, defaultValue, usage, group string }
 
 var (
 	// flagLine matches a line of pflag's FlagUsages. A boolean flag has no type, and a zero default is omitted.
 	flagLine = regexp.MustCompile(
-		`^  (?:(-\w), |    )(--[\w.-]+)(?:\[=true\|false\]| (\w+))?  +(.*?)(?: \(default (".*"|\[\S*\]|true|-?\d\S*)\))?$`)
+		`^  (?:(-\w), |    )(--[\w.-]+)(?:\[=true\|false\]| (\w+)(?:\[=".*?"\])?)?  +(.*?)(?: \(default (".*"|\[\S*\]|true|-?\d\S*)\))?$`)
 
+	// lineWrap matches the line break and indentation within a flag's wrapped description.
+	lineWrap = regexp.MustCompile(`\n {8,}`)
 	// The --help output of the server depends on the build in one place. The manual describes a build with RocksDB.
 	withRocksDB = strings.NewReplacer(` This binary was built without RocksDB. (default "memory")`, ` (default "rocksdb")`)
 )
@@ -42,7 +44,7 @@ func readCommand(name, binary string, args ...string) (*command, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s --help: %w", c.name, err)
 	}
-	description, sections, ok := strings.Cut(withRocksDB.Replace(string(out)), "\nUsage:\n")
+	description, sections, ok := strings.Cut(withRocksDB.Replace(lineWrap.ReplaceAllString(string(out), " ")), "\nUsage:\n")
 	if !ok {
 		return nil, fmt.Errorf("%s --help has no usage section", c.name)
 	}
@@ -58,16 +60,22 @@ func readCommand(name, binary string, args ...string) (*command, error) {
 			c.usage = append(c.usage, text)
 		case heading == "Examples:":
 			c.examples = append(c.examples, text)
-		case heading == "Flags:":
+		case heading == "Flags:" || strings.HasSuffix(heading, " flags:"):
 			m := flagLine.FindStringSubmatch(line)
 			if m == nil {
 				return nil, fmt.Errorf("%s --help: cannot parse the flag %q", c.name, text)
 			}
 			if m[2] != "--help" && m[2] != "--version" {
-				c.flags = append(c.flags,
-					flag{name: m[2], shorthand: m[1], valueType: cmp.Or(m[3], "bool"), usage: m[4], defaultValue: plainDefault(m[5])})
+				c.flags = append(c.flags, flag{
+					name:         m[2],
+					shorthand:    m[1],
+					valueType:    cmp.Or(m[3], "bool"),
+					usage:        m[4],
+					defaultValue: plainDefault(m[5]),
+					group:        strings.TrimSuffix(heading, ":"),
+				})
 			}
-		case strings.HasSuffix(heading, "Commands:") || strings.HasSuffix(heading, " commands"):
+		case strings.HasSuffix(strings.ToLower(strings.TrimSuffix(heading, ":")), " commands"):
 			word, summary, _ := strings.Cut(text, " ")
 			if word == "help" {
 				continue

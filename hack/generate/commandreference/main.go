@@ -6,7 +6,10 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -16,8 +19,8 @@ const pageHeader = "# Commands and flags\n\n" +
 	"Every command accepts `--help`, and `metastore` and `kubectl metastore` accept `--version`. " +
 	"An empty default means the empty string, 0 or false, unless the description says otherwise.\n"
 
-// noEffectPrefix starts the help text of the etcd flags that the server ignores.
-const noEffectPrefix = "Accepted for etcd compatibility, but has no effect: "
+// ignoredFlagLine matches a flag and its reason in the help topic ignored-flags.
+var ignoredFlagLine = regexp.MustCompile(`(?m)^  (--\S+): (.*)$`)
 
 // minSharedFlags is the number of flags that a command must share with an earlier one to link to it. Fewer
 // flags are easier to read when they are repeated.
@@ -35,7 +38,11 @@ func main() {
 }
 
 func write(file, binaryDir string) error {
-	var p page
+	topic, err := exec.Command(filepath.Join(binaryDir, "metastore"), "help", "ignored-flags").Output()
+	if err != nil {
+		return fmt.Errorf("metastore help ignored-flags: %w", err)
+	}
+	p := page{ignoredFlagsHelp: string(topic)}
 	p.WriteString(pageHeader)
 	for _, b := range []struct{ name, file string }{
 		{"metastore", "metastore"}, {"metastore-operator", "operator"}, {"kubectl metastore", "kubectl-metastore"},
@@ -52,6 +59,7 @@ func write(file, binaryDir string) error {
 
 type page struct {
 	bytes.Buffer
+	ignoredFlagsHelp string
 	// documented holds the commands of the current binary that are already written, each with only the flags
 	// in its own table.
 	documented []command
@@ -63,6 +71,7 @@ func (p *page) writeCommand(c *command, level int) {
 	switch c.name {
 	case "metastore":
 		p.writeSubcommandLinks(c)
+		p.writeExamples(c)
 		p.writeServerFlags(c.flags)
 	case "metastore ctl":
 		p.writeEtcdctlCommands(c)
@@ -77,14 +86,18 @@ func (p *page) writeCommand(c *command, level int) {
 		} else {
 			p.writeCodeBlock(c.usage)
 		}
+		p.writeExamples(c)
 		p.writeFlags(c)
-	}
-	if len(c.examples) > 0 {
-		p.WriteString("\nExamples:\n")
-		p.writeCodeBlock(c.examples)
 	}
 	for _, sub := range c.subcommands {
 		p.writeCommand(sub, level+1)
+	}
+}
+
+func (p *page) writeExamples(c *command) {
+	if len(c.examples) > 0 {
+		p.WriteString("\nExamples:\n")
+		p.writeCodeBlock(c.examples)
 	}
 }
 
@@ -101,20 +114,20 @@ func (p *page) writeSubcommandLinks(c *command) {
 }
 
 func (p *page) writeServerFlags(flags []flag) {
-	var effective, ignored []flag
-	for _, f := range flags {
-		if strings.HasPrefix(f.usage, noEffectPrefix) {
-			ignored = append(ignored, f)
-		} else {
-			effective = append(effective, f)
-		}
-	}
 	p.WriteString("\n### Server flags\n\nIn a binary built without RocksDB, `--storage-engine` defaults to `memory`.\n")
-	p.writeFlagTable(effective)
+	for len(flags) > 0 {
+		title := flags[0].group
+		group := slices.DeleteFunc(slices.Clone(flags), func(f flag) bool { return f.group != title })
+		if title != "Flags" {
+			fmt.Fprintf(p, "\n#### %s\n", title)
+		}
+		p.writeFlagTable(group)
+		flags = difference(flags, group)
+	}
 	p.WriteString("\n### Flags without effect\n\nThe server accepts these etcd flags, so that existing configurations keep working. " +
 		"It also accepts the obsolete flags that etcd itself ignores.\n\n| Flag | Why it has no effect |\n| --- | --- |\n")
-	for _, f := range ignored {
-		fmt.Fprintf(p, "| `%s` | %s |\n", f.name, escape(strings.TrimSuffix(strings.TrimPrefix(f.usage, noEffectPrefix), ".")))
+	for _, m := range ignoredFlagLine.FindAllStringSubmatch(p.ignoredFlagsHelp, -1) {
+		fmt.Fprintf(p, "| `%s` | %s |\n", m[1], escape(m[2]))
 	}
 }
 

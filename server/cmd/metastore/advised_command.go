@@ -1,12 +1,11 @@
 package main
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/sys/shell"
 )
@@ -17,15 +16,12 @@ import (
 func connectionArgs(cmd *cobra.Command) string {
 	var args strings.Builder
 	prompt := false
-	for _, name := range []string{"endpoints", "cacert", "cert", "key", "user"} {
+	for _, name := range connectionFlagNames {
 		f := cmd.Flag(name)
 		if f == nil || !f.Changed {
 			continue
 		}
-		value := f.Value.String()
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			value = strings.Join(list.GetSlice(), ",")
-		}
+		value := flagText(f)
 		if name == "user" {
 			value, _, prompt = strings.Cut(value, ":")
 		}
@@ -42,11 +38,13 @@ var trailingAdvicePattern = regexp.MustCompile(`run: metastore [\w =.-]+$`)
 // completeAdvice adds connectionArgs to an error that ends with "run: metastore ...". A member that advises a command
 // cannot know how its client has connected.
 func completeAdvice(cmd *cobra.Command, err error) error {
-	s := status.Convert(err)
-	// A replica passes on the advice of a source that runs 0.4.0, which is not meant for the replica's cluster.
-	isForSource := strings.Contains(s.Message(), "members of the source")
-	if trailingAdvicePattern.MatchString(s.Message()) && !isForSource {
-		return status.Error(s.Code(), s.Message()+connectionArgs(cmd))
+	if err == nil {
+		return nil
 	}
-	return err
+	// A replica passes on the advice of a source that runs 0.4.0, which is not meant for the replica's cluster.
+	isForSource := strings.Contains(err.Error(), "members of the source")
+	if !trailingAdvicePattern.MatchString(err.Error()) || isForSource {
+		return err
+	}
+	return fmt.Errorf("%w%s", err, connectionArgs(cmd))
 }

@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -23,30 +20,16 @@ import (
 	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/cmd/metastore/serverflags"
-	"metastore.io/metastore/server/node/exit"
-	"metastore.io/metastore/server/sys/disk"
 )
-
-// maxResultFileBytes is the Kubernetes size limit for a container's termination message.
-const maxResultFileBytes = 4096
-
-// backupResult is the content of --result-file. The operator reads it as the Job's termination message.
-type backupResult struct {
-	Succeeded     bool                `json:"ok"`
-	FailureReason failure.Reason      `json:"reason,omitempty"`
-	Message       string              `json:"message,omitempty"`
-	Manifest      *backup.Manifest    `json:"manifest,omitempty"`
-	Revision      int64               `json:"revision,omitempty"`
-	RecoveryPoint *pitr.RecoveryPoint `json:"until,omitempty"`
-}
 
 // backupFlags holds the flags that the backup subcommands share.
 type backupFlags struct {
-	resultFile, logLevel, outputFormat string
-	location                           destination.Location
-	codec                              backup.CodecOptions
-	connection                         backup.ClusterConnection
-	clusterID, scratchDir, restoreID   string
+	resultFile, logLevel             string
+	connectionFlags                  connectionFlags
+	location                         destination.Location
+	codec                            backup.CodecOptions
+	connection                       backup.ClusterConnection
+	clusterID, scratchDir, restoreID string
 }
 
 func newBackupCommand() *cobra.Command {
@@ -64,6 +47,7 @@ set, the IAM role of the pod's service account is used on Amazon EKS.`,
 	}
 	c.PersistentFlags().StringVar(&f.resultFile, "result-file", "", "Write the result to this file as a JSON object.")
 	c.PersistentFlags().StringVar(&f.logLevel, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")
+	registerOutputFlags(c.PersistentFlags())
 	c.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		err = fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath())
 		return f.reportResult(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
@@ -94,7 +78,8 @@ func (f *backupFlags) registerScratchDirFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&f.scratchDir, "scratch", "", "Directory for temporary files (default: the system's temporary directory).")
 }
 
-// backupAction is the body of a backup subcommand. It may return a result together with an error.
+// backupAction is the body of a backup subcommand. It may return a result together with an error. An action
+// that prints its own output returns no result.
 type backupAction func(ctx context.Context, cmd *cobra.Command, args []string) (*backupResult, error)
 
 // newRunFunc returns a cobra RunE function that checks the number of arguments, runs the action until SIGINT or
@@ -112,64 +97,18 @@ func (f *backupFlags) newRunFunc(argCount int, action backupAction) func(*cobra.
 		if err := f.readEnvironment(); err != nil {
 			return f.reportResult(nil, usageError(err))
 		}
+		if err := f.resolveConnection(cmd); err != nil {
+			return f.reportResult(nil, err)
+		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		return f.reportResult(action(ctx, cmd, args))
-	}
-}
-
-// reportResult writes the result file and assigns the exit code: 2 for invalid arguments, and 1 for any other
-// error.
-func (f *backupFlags) reportResult(r *backupResult, err error) error {
-	if r == nil {
-		r = &backupResult{}
-	}
-	r.Succeeded = err == nil
-	if err != nil {
-		r.FailureReason, r.Message = failure.ReasonOf(err), disk.ExplainPermissionError(err).Error()
-	}
-	code := exit.Failure
-	if r.FailureReason == failure.InvalidArgument {
-		code = exit.InvalidUsage
-	}
-	if err := errors.Join(err, f.writeResultFile(r)); err != nil {
-		return &exit.Error{Code: code, Err: err}
-	}
-	return nil
-}
-
-// writeResultFile writes the command's result to --result-file. It overwrites the file rather than renaming a
-// temporary one, because Kubernetes bind-mounts the termination message file.
-func (f *backupFlags) writeResultFile(r *backupResult) error {
-	if f.resultFile == "" {
-		return nil
-	}
-	b, err := r.encode()
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(f.resultFile, b, 0o644); err != nil {
-		return fmt.Errorf("write --result-file: %w", err)
-	}
-	return nil
-}
-
-// encode returns the result as JSON, truncating the message to fit into maxResultFileBytes.
-func (r *backupResult) encode() ([]byte, error) {
-	for {
-		b, err := json.Marshal(r)
-		if err != nil || len(b) <= maxResultFileBytes || r.Message == "" {
-			return b, err
+		result, err := action(ctx, cmd, args)
+		if err == nil && result != nil {
+			err = result.printSuccess(cmd)
 		}
-		// Shorten the message in proportion to the excess and try again, because JSON escaping makes the
-		// encoded size hard to predict.
-		keep := len(r.Message) * maxResultFileBytes / len(b) * 9 / 10
-		r.Message = strings.ToValidUTF8(r.Message[:keep], "") + truncationSuffix
+		return f.reportResult(result, completeAdvice(cmd, err))
 	}
 }
-
-// truncationSuffix marks a truncated message.
-const truncationSuffix = "..."
 
 // lowerCPUPriorityFunc is a variable so that tests can keep the normal CPU priority. At idle priority, a
 // command would starve on a machine that is busy with other tests.
@@ -179,7 +118,7 @@ func (f *backupFlags) newTakeBackupCommand() *cobra.Command {
 	var verify string
 	c := &cobra.Command{Use: "take NAME --to DESTINATION --endpoints URL,...", Short: "Take a backup of a running cluster"}
 	f.registerDestinationFlags(c.Flags(), "to", "Destination of the backup")
-	f.registerMemberFlags(c.Flags())
+	f.connectionFlags.registerEndpointFlags(c.Flags())
 	f.registerCodecFlags(c.Flags())
 	f.registerAgeIdentityFlag(c.Flags())
 	f.registerScratchDirFlag(c.Flags())
@@ -218,11 +157,15 @@ func (f *backupFlags) newVerifyCommand() *cobra.Command {
 	c.Flags().StringVar(&o.TargetKeyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
 	c.Flags().BoolVar(&o.OnlyTargetKeyspace, "only-keyspace", false,
 		"Verify the recovery point only for --keyspace, which is all that load needs.")
-	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
+	c.RunE = f.newRunFunc(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
 		}
-		o.BackupName, o.Source, o.Codec, o.ScratchDir, o.ExpectedClusterID = args[0], f.location, f.codec, f.scratchDir, f.clusterID
+		o.BackupName = args[0]
+		o.Source = f.location
+		o.Codec = f.codec
+		o.ScratchDir = f.scratchDir
+		o.ExpectedClusterID = f.clusterID
 		if o.RecoveryTarget == (pitr.RecoveryTarget{}) {
 			if m, err := backup.Verify(ctx, o); failure.ReasonOf(err) != failure.NotFound || o.IsEtcdSnapshot {
 				return &backupResult{Manifest: m}, err
@@ -232,7 +175,7 @@ func (f *backupFlags) newVerifyCommand() *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
-		return reportRestoreResult(cmd, done), nil
+		return newRestoreResult(done), nil
 	})
 	return c
 }
@@ -251,13 +194,13 @@ func (f *backupFlags) newDeleteCommand() *cobra.Command {
 		case only == "archive" && (incomplete || f.clusterID != ""):
 			return nil, usageError(errors.New("--only=archive cannot be used with --incomplete or --cluster-id"))
 		case only == "archive":
-			return nil, backup.DeleteArchive(ctx, args[0], f.location)
+			return &backupResult{}, backup.DeleteArchive(ctx, args[0], f.location)
 		case incomplete:
-			return nil, backup.DeleteIncomplete(ctx, args[0], f.location, f.clusterID)
+			return &backupResult{}, backup.DeleteIncomplete(ctx, args[0], f.location, f.clusterID)
 		case only == "backup":
-			return nil, backup.DeleteBackup(ctx, args[0], f.location, f.clusterID)
+			return &backupResult{}, backup.DeleteBackup(ctx, args[0], f.location, f.clusterID)
 		}
-		return nil, backup.Delete(ctx, args[0], f.location, f.clusterID)
+		return &backupResult{}, backup.Delete(ctx, args[0], f.location, f.clusterID)
 	})
 	return c
 }
@@ -265,11 +208,7 @@ func (f *backupFlags) newDeleteCommand() *cobra.Command {
 func (f *backupFlags) newListCommand() *cobra.Command {
 	c := &cobra.Command{Use: "list --from DESTINATION", Short: "List backups"}
 	f.registerDestinationFlags(c.Flags(), "from", "Location of the backups")
-	c.Flags().StringVarP(&f.outputFormat, "write-out", "w", "simple", "Output format: simple or json.")
 	c.RunE = f.newRunFunc(0, func(ctx context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
-		if f.outputFormat != "simple" && f.outputFormat != "json" {
-			return nil, usageError(fmt.Errorf("--write-out=%s is not valid: expected simple or json", f.outputFormat))
-		}
 		logger, err := logging.NewStderrLogger(f.logLevel)
 		if err != nil {
 			return nil, usageError(err)
@@ -278,8 +217,8 @@ func (f *backupFlags) newListCommand() *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
-		if f.outputFormat == "json" {
-			return nil, json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"backups": all})
+		if wantsJSON(cmd) {
+			return nil, printJSON(cmd.OutOrStdout(), map[string]any{"backups": all})
 		}
 		return nil, printBackups(cmd.OutOrStdout(), all)
 	})

@@ -1,16 +1,27 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/cmd/metastore/cliflag"
 )
 
 func (f *backupFlags) registerDestinationFlags(fs *pflag.FlagSet, flag, description string) {
 	fs.StringVar(&f.location.URL, flag, "", description+": a directory or s3://BUCKET/PREFIX.")
+	cliflag.Group(fs, "S3 flags", f.registerS3Flags)
+}
+
+func (f *backupFlags) registerS3Flags(fs *pflag.FlagSet) {
 	fs.StringVar(&f.location.S3.Endpoint, "s3-endpoint", "",
 		"URL of the S3-compatible object store (default $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon S3).")
 	fs.StringVar(&f.location.S3.Region, "s3-region", "", "Region of the bucket (default: taken from the endpoint, from "+
@@ -23,15 +34,36 @@ func (f *backupFlags) registerDestinationFlags(fs *pflag.FlagSet, flag, descript
 	fs.StringVar(&f.location.S3.SSEKMSKeyID, "s3-sse-kms-key-id", "", "KMS key for --s3-sse=aws:kms (default: the object store's key).")
 }
 
-func (f *backupFlags) registerMemberFlags(fs *pflag.FlagSet) {
-	fs.StringSliceVar(&f.connection.Endpoints, "endpoints", nil, "Comma-separated list of the client URLs of all members.")
-	fs.StringVar(&f.connection.TLS.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
-	fs.StringVar(&f.connection.TLS.CertFile, "cert", "", "Path to the client certificate to present to the members.")
-	fs.StringVar(&f.connection.TLS.KeyFile, "key", "", "Path to the certificate's private key.")
-	fs.StringVar(&f.connection.User, "user", "", "User for authentication: NAME:PASSWORD, or NAME with the password in METASTORE_PASSWORD.")
+// resolveConnection sets f.connection, if cmd connects to a cluster.
+func (f *backupFlags) resolveConnection(cmd *cobra.Command) error {
+	if cmd.Flag("endpoints") == nil {
+		return nil
+	}
+	c := &f.connectionFlags
+	// A backup accepts a member without a leader if it is the only endpoint, which has to be the user's choice.
+	c.requireEndpoints = true
+	// In a pod, connect to the members directly: they are inside the Kubernetes cluster, and a proxy is meant
+	// for outside traffic, such as to the object store. Outside Kubernetes, the proxy may be the only route
+	// to the members.
+	c.ignoreProxy = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
+	err := c.resolve(cmd)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return &failure.Error{Reason: failure.Unreachable, Err: err}
+	}
+	if err != nil {
+		return err
+	}
+	f.connection = backup.ClusterConnection{
+		Endpoints:   c.endpointURLs(),
+		TLS:         c.tls,
+		User:        c.username,
+		Password:    c.password,
+		IgnoreProxy: c.ignoreProxy,
+	}
+	return nil
 }
 
-// readEnvironment reads credentials and proxy settings from the environment.
+// readEnvironment reads the object store's credentials and proxy settings from the environment.
 func (f *backupFlags) readEnvironment() error {
 	// Trim the S3 credentials: a Secret created from a file often ends with a newline, which is never part of
 	// them.
@@ -40,18 +72,6 @@ func (f *backupFlags) readEnvironment() error {
 	s3.SecretAccessKey = strings.TrimSpace(os.Getenv("AWS_SECRET_ACCESS_KEY"))
 	s3.SessionToken = strings.TrimSpace(os.Getenv("AWS_SESSION_TOKEN"))
 
-	// Do not trim the password: it may contain whitespace, and the operator sets the root password to the
-	// exact bytes of a Secret. As in etcdctl, --user is not split at a colon if the password is given
-	// separately.
-	m := &f.connection
-	if m.Password = os.Getenv("METASTORE_PASSWORD"); m.Password == "" {
-		m.User, m.Password, _ = strings.Cut(m.User, ":")
-	}
-
-	// In a pod, connect to the members directly: they are inside the Kubernetes cluster, and a proxy is meant
-	// for outside traffic, such as to the object store. Outside Kubernetes, the proxy may be the only route
-	// to the members.
-	m.IgnoreProxy = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 	if !strings.Contains(f.location.URL, "://") {
 		return nil
 	}

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -19,22 +18,12 @@ func TestBackupCredentials(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id\n")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", " secret\r\n")
 	t.Setenv("AWS_SESSION_TOKEN", "\n")
-	for _, tc := range []struct{ flag, variable, user, password string }{
-		{"root:a:b", "", "root", "a:b"},
-		{"root", " top\n", "root", " top\n"},
-		{"system:backup", "top", "system:backup", "top"},
-	} {
-		t.Setenv("METASTORE_PASSWORD", tc.variable)
-		f := backupFlags{connection: backup.ClusterConnection{User: tc.flag}}
-		if err := f.readEnvironment(); err != nil {
-			t.Fatal(err)
-		}
-		if f.connection.User != tc.user || f.connection.Password != tc.password {
-			t.Errorf("--user=%s gives the user %q and the password %q", tc.flag, f.connection.User, f.connection.Password)
-		}
-		if want := (destination.S3Options{AccessKeyID: "id", SecretAccessKey: "secret"}); f.location.S3 != want {
-			t.Errorf("the S3 settings are %+v", f.location.S3)
-		}
+	var f backupFlags
+	if err := f.readEnvironment(); err != nil {
+		t.Fatal(err)
+	}
+	if want := (destination.S3Options{AccessKeyID: "id", SecretAccessKey: "secret"}); f.location.S3 != want {
+		t.Errorf("the S3 settings are %+v", f.location.S3)
 	}
 }
 

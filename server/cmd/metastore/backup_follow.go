@@ -31,7 +31,7 @@ deletes data that has left the recovery window.`,
 	}
 	fs := c.Flags()
 	f.registerDestinationFlags(fs, "to", "Destination of the change archive")
-	f.registerMemberFlags(fs)
+	f.connectionFlags.registerEndpointFlags(fs)
 	f.registerCodecFlags(fs)
 	fs.DurationVar(&o.FlushInterval, "every", 10*time.Second, "Interval between uploads of new changes, from 1s to 20s.")
 	fs.DurationVar(&o.Retention, "keep", 48*time.Hour,
@@ -42,7 +42,10 @@ deletes data that has left the recovery window.`,
 		if o.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
 		}
-		o.ArchiveName, o.Destination, o.Connection, o.Codec = args[0], f.location, f.connection, f.codec
+		o.ArchiveName = args[0]
+		o.Destination = f.location
+		o.Connection = f.connection
+		o.Codec = f.codec
 		archiver, err := backup.NewArchiver(o)
 		if err != nil {
 			return nil, err
@@ -107,16 +110,4 @@ func (v untilFlagValue) Set(text string) (err error) {
 		}
 	}
 	return errors.New("expected a time with a time zone, such as 2026-01-02T14:03:00+01:00 or 2026-01-02T13:03:00Z, or latest")
-}
-
-// reportRestoreResult prints the recovery point or the recovery windows, if there are any, and returns the content
-// of the result file.
-func reportRestoreResult(cmd *cobra.Command, done *backup.RestoreResult) *backupResult {
-	if done.RecoveryPoint != nil {
-		fmt.Fprintln(cmd.OutOrStdout(), "recovery point:", done.RecoveryPoint)
-	}
-	for _, window := range done.RecoveryWindows {
-		fmt.Fprintln(cmd.OutOrStdout(), "recovery window:", window)
-	}
-	return &backupResult{Manifest: done.Manifest, Revision: done.Revision, RecoveryPoint: done.RecoveryPoint}
 }

@@ -20,27 +20,31 @@ backup is verified first, and the keyspace is unchanged until the new contents a
 	}
 	f.registerDestinationFlags(c.Flags(), "from", "Location of the backup")
 	f.registerAgeIdentityFlag(c.Flags())
-	f.registerMemberFlags(c.Flags())
+	f.connectionFlags.registerEndpointFlags(c.Flags())
 	f.registerScratchDirFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
 	c.Flags().StringVar(&o.SourceKeyspace, "keyspace", "",
 		"Keyspace to read from the backup of a cluster (default: the first DNS label of the endpoint).")
 	c.Flags().BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
 	registerRecoveryTargetFlags(c.Flags(), &o.RecoveryTarget)
-	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
+	c.RunE = f.newRunFunc(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
 		}
 		if err := lowerCPUPriorityFunc(); err != nil {
 			o.Logger.Debug("failed to lower the CPU priority", "error", err)
 		}
-		o.BackupName, o.Source, o.Codec, o.Connection, o.ScratchDir, o.ExpectedClusterID =
-			args[0], f.location, f.codec, f.connection, f.scratchDir, f.clusterID
+		o.BackupName = args[0]
+		o.Source = f.location
+		o.Codec = f.codec
+		o.Connection = f.connection
+		o.ScratchDir = f.scratchDir
+		o.ExpectedClusterID = f.clusterID
 		done, err := backup.LoadIntoKeyspace(ctx, o)
 		if err != nil {
 			return nil, err
 		}
-		return reportRestoreResult(cmd, done), nil
+		return newRestoreResult(done), nil
 	})
 	return c
 }

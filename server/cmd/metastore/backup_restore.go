@@ -47,7 +47,7 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 			"back to an older version. Can also be set with "+maxFeatureLevelEnvVar+".")
 	registerRecoveryTargetFlags(fs, &o.RecoveryTarget)
 	fs.StringVar(&o.TargetRevisionKeyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
-	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
+	c.RunE = f.newRunFunc(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
 		if markCompacted != (o.RevisionBump > 0) {
 			return nil, usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
@@ -66,12 +66,16 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 		}
 		serverflags.WarnIfFallingBackToMemoryEngine(m.Logger, fs)
 		m.WritesEtcdDBPlaceholder = !fs.Changed(serverflags.StorageEngineFlag)
-		o.BackupName, o.Source, o.Codec, o.ExpectedClusterID, o.Logger = args[0], f.location, f.codec, f.clusterID, m.Logger
+		o.BackupName = args[0]
+		o.Source = f.location
+		o.Codec = f.codec
+		o.ExpectedClusterID = f.clusterID
+		o.Logger = m.Logger
 		done, err := backup.Restore(ctx, o)
 		if err != nil {
 			return nil, err
 		}
-		return reportRestoreResult(cmd, done), nil
+		return newRestoreResult(done), nil
 	})
 	return c
 }
@@ -80,11 +84,8 @@ func (f *backupFlags) newPostRestoreCommand(c *cobra.Command, work func(dir, onc
 	var dir string
 	c.Flags().StringVar(&dir, "data-dir", "", "Data directory that was restored.")
 	c.Flags().StringVar(&f.restoreID, "once", "", "ID of the restore, as passed to restore --once.")
-	c.RunE = f.newRunFunc(0, func(_ context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
+	c.RunE = f.newRunFunc(0, func(_ context.Context, _ *cobra.Command, _ []string) (*backupResult, error) {
 		message, err := work(dir, f.restoreID)
-		if message != "" {
-			fmt.Fprintln(cmd.OutOrStdout(), message)
-		}
 		return &backupResult{Message: message}, err
 	})
 	return c

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -13,7 +12,6 @@ import (
 
 func newCheckCommand() *cobra.Command {
 	var rev int64
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "check DATA-DIR",
 		Short: "Verify the data directory of a stopped member, without modifying it",
@@ -36,15 +34,15 @@ version, 6 in use, 7 corrupt.`,
 			if err != nil {
 				return err
 			}
-			if asJSON {
-				return json.NewEncoder(cmd.OutOrStdout()).Encode(r)
+			if wantsJSON(cmd) {
+				return printJSON(cmd.OutOrStdout(), r)
 			}
 			return printCheckReport(cmd.OutOrStdout(), r)
 		},
 	}
 	cmd.Flags().Int64Var(&rev, "rev", 0, "Revision to hash (0 means the latest). Two members are consistent if they have the "+
 		"same compact revision and the same hash at a revision.")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON.")
+	registerOutputFlags(cmd.Flags())
 	return cmd
 }
 

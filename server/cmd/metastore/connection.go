@@ -1,14 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -18,20 +16,17 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"golang.org/x/term"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/cmd/metastore/cliflag"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
 const (
 	defaultCommandTimeout = 20 * time.Second
-
-	passwordStdinFlag  = "password-stdin"
-	passwordStdinUsage = "Read the password for --user from standard input, up to EOF or a NUL byte. On a terminal, prompt for it."
-	maxPasswordBytes   = 4096
+	defaultEndpoint       = "127.0.0.1:2379"
 )
 
 // connectionFlags holds the flags that tell a subcommand how to connect to the cluster.
@@ -40,9 +35,16 @@ type connectionFlags struct {
 	tls                   transport.TLSInfo
 	user                  string
 	readPasswordFromStdin bool
-	// cachedStdinPassword caches the password from standard input, which can be read only once.
-	cachedStdinPassword string
-	commandTimeout      time.Duration
+	commandTimeout        time.Duration
+
+	// requireEndpoints keeps the command from defaulting to the local member.
+	requireEndpoints bool
+	// ignoreProxy makes connections ignore HTTPS_PROXY.
+	ignoreProxy bool
+
+	// resolve sets the following fields.
+	resolved           bool
+	username, password string
 }
 
 func (c *connectionFlags) registerFlags(fs *pflag.FlagSet) {
@@ -50,89 +52,105 @@ func (c *connectionFlags) registerFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.commandTimeout, "timeout", defaultCommandTimeout, "Timeout for the whole command.")
 }
 
+// registerEndpointFlags defines all flags but --timeout. Endpoints that are already in c are the default.
 func (c *connectionFlags) registerEndpointFlags(fs *pflag.FlagSet) {
-	fs.StringSliceVar(&c.endpoints, "endpoints", nil, "Comma-separated list of the cluster's client URLs.")
-	fs.StringVar(&c.tls.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
-	fs.StringVar(&c.tls.CertFile, "cert", "", "Path to the client certificate to present to the members.")
-	fs.StringVar(&c.tls.KeyFile, "key", "", "Path to the certificate's private key.")
-	fs.StringVar(&c.user, "user", "", "User for authentication: NAME:PASSWORD, or NAME with the password in METASTORE_PASSWORD.")
-	fs.BoolVar(&c.readPasswordFromStdin, passwordStdinFlag, false, passwordStdinUsage)
+	cliflag.Group(fs, "Connection flags", func(fs *pflag.FlagSet) {
+		fs.StringSliceVar(&c.endpoints, "endpoints", c.endpoints, "Comma-separated list of the cluster's client URLs")
+		fs.StringVar(&c.tls.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates")
+		fs.StringVar(&c.tls.CertFile, "cert", "", "Path to the client certificate to present to the members")
+		fs.StringVar(&c.tls.KeyFile, "key", "", "Path to the certificate's private key")
+		fs.StringVar(&c.user, "user", "", "NAME:PASSWORD, or NAME with the password in $METASTORE_PASSWORD")
+		for _, name := range connectionFlagNames {
+			fs.Lookup(name).Usage += ". Variable: " + connectionEnvVar(name) + "."
+		}
+		fs.BoolVar(&c.readPasswordFromStdin, passwordStdinFlag, false, passwordStdinUsage)
+	})
 }
 
-// clientConfig returns the etcd client configuration. Without --endpoints, it uses the endpoint and
-// certificates of the member running in this container.
-func (c *connectionFlags) clientConfig(in io.Reader) (config clientv3.Config, err error) {
+// resolve completes the flags from the environment, the member in this container and standard input. Call it before
+// installing a signal handler, so that Ctrl-C can interrupt a password prompt. Further calls do nothing.
+func (c *connectionFlags) resolve(cmd *cobra.Command) error {
+	if c.resolved {
+		return nil
+	}
+	c.resolved = true
+	if err := applyConnectionEnvironment(cmd.Flags(), connectionFlagNames); err != nil {
+		return err
+	}
+	warnAboutEtcdctlEnvironment(cmd)
 	if len(c.endpoints) == 0 {
-		local, err := discoverLocalConnection()
-		if err != nil {
-			return config, fmt.Errorf("read connection defaults from the local member: %w", err)
-		}
-		c.endpoints = []string{local.endpoint}
-		if c.tls.Empty() && c.tls.TrustedCAFile == "" {
-			c.tls.TrustedCAFile, c.tls.CertFile, c.tls.KeyFile = local.caCertFile, local.certFile, local.keyFile
+		if err := c.useLocalMember(); err != nil {
+			return err
 		}
 	}
-	config = clientv3.Config{Endpoints: c.endpoints, DialTimeout: cmp.Or(c.commandTimeout, defaultCommandTimeout), Logger: zap.NewNop()}
-	config.DialOptions = []grpc.DialOption{
-		metastorepb.WithLargeResponses(), grpc.WithUserAgent(metastorepb.AdminUserAgent),
+	return c.resolveCredentials(cmd)
+}
+
+func (c *connectionFlags) useLocalMember() error {
+	if c.requireEndpoints {
+		return usageError(errors.New("--endpoints is required, or METASTORE_ENDPOINTS: specify the client URLs of all members"))
 	}
-	if strings.HasPrefix(c.endpoints[0], "https://") || c.tls.TrustedCAFile != "" {
+	local, err := discoverLocalConnection()
+	if err != nil {
+		return fmt.Errorf("read connection defaults from the local member: %w", err)
+	}
+	c.endpoints = []string{local.endpoint}
+	if c.tls.Empty() && c.tls.TrustedCAFile == "" {
+		c.tls.TrustedCAFile = local.caCertFile
+		c.tls.CertFile = local.certFile
+		c.tls.KeyFile = local.keyFile
+	}
+	return nil
+}
+
+// usesTLS reports whether endpoints without a scheme use TLS.
+func (c *connectionFlags) usesTLS() bool {
+	return strings.HasPrefix(c.endpoints[0], "https://") || c.tls.TrustedCAFile != ""
+}
+
+// endpointURLs returns the endpoints, each with a scheme.
+func (c *connectionFlags) endpointURLs() []string {
+	scheme := "http://"
+	if c.usesTLS() {
+		scheme = "https://"
+	}
+	urls := slices.Clone(c.endpoints)
+	for i, endpoint := range urls {
+		if !strings.Contains(endpoint, "://") {
+			urls[i] = scheme + endpoint
+		}
+	}
+	return urls
+}
+
+// clientConfig returns the etcd client configuration for the resolved flags.
+func (c *connectionFlags) clientConfig() (config clientv3.Config, err error) {
+	config = clientv3.Config{
+		Endpoints:   c.endpoints,
+		Username:    c.username,
+		Password:    c.password,
+		DialTimeout: cmp.Or(c.commandTimeout, defaultCommandTimeout),
+		DialOptions: []grpc.DialOption{metastorepb.WithLargeResponses(), grpc.WithUserAgent(metastorepb.AdminUserAgent)},
+		Logger:      zap.NewNop(),
+	}
+	if c.ignoreProxy {
+		config.DialOptions = append(config.DialOptions, grpc.WithNoProxy())
+	}
+	if c.usesTLS() {
 		if config.TLS, err = c.tls.ClientConfig(); err != nil {
 			return config, usageError(fmt.Errorf("--cacert, --cert or --key: %w", err))
 		}
 	}
-	var hasPassword bool
-	switch config.Username, config.Password, hasPassword = strings.Cut(c.user, ":"); {
-	case c.readPasswordFromStdin && c.cachedStdinPassword == "":
-		c.cachedStdinPassword, err = readPassword(in, c.user)
-		fallthrough
-	case c.readPasswordFromStdin:
-		config.Password = c.cachedStdinPassword
-	case !hasPassword:
-		config.Password = os.Getenv("METASTORE_PASSWORD")
-	}
-	return config, err
-}
-
-// readPassword implements --password-stdin. It stops reading at a NUL byte, so that the command can consume
-// the rest of the input. At EOF, it strips one trailing newline, as added by echo. On a terminal, it prompts
-// for the password.
-func readPassword(in io.Reader, user string) (string, error) {
-	if user == "" || strings.Contains(user, ":") {
-		return "", usageError(errors.New("--password-stdin requires --user=NAME, without a password"))
-	}
-	if terminal, ok := in.(*os.File); ok && term.IsTerminal(int(terminal.Fd())) {
-		fmt.Fprint(os.Stderr, "Password: ")
-		defer fmt.Fprintln(os.Stderr)
-		typed, err := term.ReadPassword(int(terminal.Fd()))
-		if err != nil {
-			return "", fmt.Errorf("read the password: %w", err)
-		}
-		in = bytes.NewReader(typed)
-	}
-	var password []byte
-	for b := []byte{0}; len(password) <= maxPasswordBytes; password = append(password, b[0]) {
-		_, err := io.ReadFull(in, b)
-		if errors.Is(err, io.EOF) {
-			password, b[0] = []byte(strings.TrimSuffix(strings.TrimSuffix(string(password), "\n"), "\r")), 0
-		} else if err != nil {
-			return "", fmt.Errorf("--password-stdin: %w", err)
-		}
-		if b[0] == 0 && len(password) == 0 {
-			return "", usageError(errors.New("--password-stdin: no password on standard input"))
-		}
-		if b[0] == 0 {
-			return string(password), nil
-		}
-	}
-	return "", usageError(fmt.Errorf("--password-stdin: the password is too long; the limit is %d bytes", maxPasswordBytes))
+	return config, nil
 }
 
 // withClient calls do with a connected client. The context is canceled on SIGINT, on SIGTERM, and after the
 // timeout, unless the timeout is 0.
 func (c *connectionFlags) withClient(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) (err error) {
-	// Read the configuration before installing the signal handler, so that Ctrl-C can interrupt a password prompt.
-	config, err := c.clientConfig(cmd.InOrStdin())
+	if err := c.resolve(cmd); err != nil {
+		return err
+	}
+	config, err := c.clientConfig()
 	if err != nil {
 		return err
 	}
@@ -151,7 +169,7 @@ func (c *connectionFlags) withClient(cmd *cobra.Command, do func(context.Context
 	defer func() { err = errors.Join(err, client.Close()) }()
 	err = do(ctx, client)
 	if s, ok := status.FromError(err); ok && err != nil {
-		return &exit.Error{Code: exit.Failure, Err: errors.New(s.Message())}
+		return &exit.Error{Code: exit.Failure, Err: completeAdvice(cmd, errors.New(s.Message()))}
 	}
 	return err
 }

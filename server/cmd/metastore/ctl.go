@@ -4,23 +4,27 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	etcdctl "go.etcd.io/etcd/etcdctl/v3/ctlv3/command"
+
+	"metastore.io/metastore/server/cmd/metastore/cliflag"
 )
 
 const ctlLongHelp = `The etcdctl commands, with defaults for the local member. In a member's container,
 the endpoint and certificates are taken from the member's configuration. Elsewhere,
-the endpoint is 127.0.0.1:2379. Flags and ETCDCTL_* variables override these defaults.
+the endpoint is 127.0.0.1:2379. Flags and ETCDCTL_* variables override these defaults,
+and take precedence over the METASTORE_* variables that all commands read.
 
 If authentication is enabled, most commands need credentials: use
 --user root:PASSWORD, or --user root --password-stdin, which prompts for the
 password on a terminal and otherwise reads it from standard input.
 
-Unlike etcdctl, ctl has --password-stdin, snapshot restore and snapshot status,
+Unlike etcdctl, ctl has --password-stdin, --json, snapshot restore and snapshot status,
 and has no completion command.`
 
 // newCtlCommand returns the command that embeds etcdctl. etcdctl's command tree is built only when ctl runs,
@@ -49,17 +53,23 @@ func newCtlCommand() *cobra.Command {
 func newEtcdctlRootCommand(local localMemberConnection) *cobra.Command {
 	root := &cobra.Command{
 		Use: "ctl", Long: ctlLongHelp, SilenceUsage: true, SilenceErrors: true,
+		Example:           "  metastore ctl get /registry/ --prefix --keys-only\n  metastore ctl endpoint status --cluster -w table",
 		Annotations:       map[string]string{cobra.CommandDisplayNameAnnotation: "metastore ctl"},
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
+			if err := applyCtlConnection(cmd); err != nil {
+				return err
+			}
 			if local.clientCertWarning != "" && !cmd.Flags().Changed("cert") && os.Getenv("ETCDCTL_CERT") == "" {
 				fmt.Fprintln(os.Stderr, "metastore ctl: "+local.clientCertWarning)
 			}
-			return applyPasswordStdin(cmd)
+			return nil
 		},
 	}
 	registerEtcdctlFlags(root.PersistentFlags(), local)
 	root.PersistentFlags().Bool(passwordStdinFlag, false, passwordStdinUsage)
+	registerJSONFlag(root.PersistentFlags())
+	cliflag.AcceptSizeUnits(root.PersistentFlags())
 	root.AddGroup(etcdctl.NewKVGroup(), etcdctl.NewClusterMaintenanceGroup(), etcdctl.NewConcurrencyGroup(),
 		etcdctl.NewAuthenticationGroup(), etcdctl.NewUtilityGroup())
 	root.AddCommand(
@@ -75,7 +85,8 @@ func newEtcdctlRootCommand(local localMemberConnection) *cobra.Command {
 		cmd.Short = strings.ReplaceAll(cmd.Short, "`etcdctl ", "`metastore ctl ")
 		if cmd.HasSubCommands() && !cmd.Runnable() {
 			// Reject unknown subcommands. By default, cobra would print the help text and exit with code 0.
-			cmd.Args, cmd.RunE = cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+			cmd.Args = cobra.NoArgs
+			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
 	}
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
@@ -98,17 +109,31 @@ func newCtlSnapshotCommand() *cobra.Command {
 	return cmd
 }
 
-// applyPasswordStdin translates --password-stdin to --password, which etcdctl's commands understand.
-func applyPasswordStdin(cmd *cobra.Command) error {
+// applyCtlConnection translates the METASTORE_* variables and --password-stdin to the flags that etcdctl's commands
+// understand.
+func applyCtlConnection(cmd *cobra.Command) error {
 	fs := cmd.Root().PersistentFlags()
-	if fs.Lookup(passwordStdinFlag).Value.String() != "true" {
-		return nil
-	}
-	password, err := readPassword(cmd.InOrStdin(), cmp.Or(fs.Lookup("user").Value.String(), os.Getenv("ETCDCTL_USER")))
-	if err != nil {
+	isSet := func(flag string) bool { return fs.Changed(flag) || os.Getenv(etcdctlEnvVar(flag)) != "" }
+	unset := slices.DeleteFunc(slices.Clone(connectionFlagNames), func(flag string) bool {
+		replacedByToken := flag == "user" && isSet("auth-jwt-token")
+		return isSet(flag) || replacedByToken
+	})
+	if err := applyConnectionEnvironment(fs, unset); err != nil {
 		return err
 	}
-	return fs.Set("password", password)
+	user := cmp.Or(fs.Lookup("user").Value.String(), os.Getenv(etcdctlEnvVar("user")))
+	if fs.Lookup(passwordStdinFlag).Value.String() == "true" {
+		password, err := readPassword(cmd.InOrStdin(), user)
+		if err != nil {
+			return err
+		}
+		return fs.Set("password", password)
+	}
+	lacksPassword := user != "" && !strings.Contains(user, ":") && !isSet("password")
+	if password := os.Getenv(connectionEnvVar("password")); lacksPassword && password != "" {
+		return fs.Set("password", password)
+	}
+	return nil
 }
 
 // registerEtcdctlFlags registers etcdctl's global flags, with etcdctl's help texts. The commands look these

@@ -43,14 +43,18 @@ func serveDashboard(cmd *cobra.Command, c *connectionFlags, address string, host
 	if err != nil {
 		return usageError(fmt.Errorf("--listen=%s is not valid: expected an address with a port, such as 127.0.0.1:2382", address))
 	}
-	config, err := c.clientConfig(cmd.InOrStdin())
+	if err := c.resolve(cmd); err != nil {
+		return err
+	}
+	config, err := c.clientConfig()
 	if err != nil {
 		return err
 	}
 	if config.Username != "" && config.Password == "" {
 		return usageError(errors.New("--user has no password; add --password-stdin, or set METASTORE_PASSWORD"))
 	}
-	config.DialKeepAliveTime, config.DialKeepAliveTimeout = 10*time.Second, 5*time.Second
+	config.DialKeepAliveTime = 10 * time.Second
+	config.DialKeepAliveTimeout = 5 * time.Second
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return fmt.Errorf("%w; use --listen to choose another address", err)

@@ -57,5 +57,6 @@ func newEtcdutlCommand() *cobra.Command {
 			fmt.Fprintf(cmd.OutOrStdout(), "etcdutl version: %s\nAPI version: %s\n", rpc.EtcdVersion, api)
 		},
 	})
+	applyConventions(root)
 	return root
 }

@@ -25,6 +25,7 @@ func newGroupCommand() *cobra.Command {
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.registerFlags(cmd.PersistentFlags())
+	registerOutputFlags(cmd.PersistentFlags())
 	cmd.AddCommand(c.newGroupAddCommand(), c.newGroupListCommand())
 	return cmd
 }
@@ -36,20 +37,18 @@ func (c *connectionFlags) newGroupAddCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Group %d is ready. New keyspaces are placed in the least loaded group.\n", r.Group.Id)
-			return err
+			return printResult(cmd, r.Group, "Group %d is ready. New keyspaces are placed in the least loaded group.\n", r.Group.Id)
 		})
 }
 
 func (c *connectionFlags) newGroupListCommand() *cobra.Command {
-	var asJSON bool
-	cmd := c.newRPCCommand("list", "List the Raft groups with their leader, keyspace count and size", 0,
+	return c.newRPCCommand("list", "List the Raft groups with their leader, keyspace count and size", 0,
 		func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, _ []string) error {
 			r, err := metastorepb.NewGroupsClient(conn).List(ctx, &metastorepb.GroupListRequest{})
 			if err != nil {
 				return err
 			}
-			if asJSON {
+			if wantsJSON(cmd) {
 				return printJSON(cmd.OutOrStdout(), r.Groups...)
 			}
 			w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
@@ -63,6 +62,4 @@ func (c *connectionFlags) newGroupListCommand() *cobra.Command {
 			}
 			return w.Flush()
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON, one group per line.")
-	return cmd
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,14 +12,11 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/term"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
@@ -42,7 +38,7 @@ type keyspaceSettingsFlags struct {
 }
 
 func (k *keyspaceSettingsFlags) register(fs *pflag.FlagSet) {
-	fs.Int64Var(&k.quotaBytes, "quota-bytes", 0, "Storage quota of the keyspace, in bytes (0 means a quarter of the members' quota; "+
+	fs.Int64Var(&k.quotaBytes, "quota-bytes", 0, "Storage quota of the keyspace, such as 1Gi (0 means a quarter of the members' quota; "+
 		"negative disables the limit).")
 	fs.Int64Var(&k.requestsPerSecond, "requests-per-second", 0,
 		"Rate limit per member, in requests per second (0 means 2000; negative disables the limit).")
@@ -103,6 +99,7 @@ func newKeyspaceCommand() *cobra.Command {
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.registerFlags(cmd.PersistentFlags())
+	registerOutputFlags(cmd.PersistentFlags())
 	cmd.PersistentFlags().Lookup("timeout").Usage += " The default does not apply to export, import, move and restore."
 	cmd.AddCommand(c.newKeyspaceCreateCommand(), c.newKeyspaceListCommand(), c.newKeyspaceGetCommand(),
 		c.newKeyspaceSetCommand(), c.newKeyspaceCompactCommand(), c.newKeyspaceDisarmCommand(),
@@ -133,7 +130,7 @@ func (c *connectionFlags) newRPCCommand(
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-				return completeAdvice(cmd, do(ctx, cmd, client.ActiveConnection(), args))
+				return do(ctx, cmd, client.ActiveConnection(), args)
 			})
 		},
 	}
@@ -154,8 +151,7 @@ func (c *connectionFlags) newKeyspaceCreateCommand() *cobra.Command {
 			if err := settings.CheckAppliedTo(r.Keyspace); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is ready.\n", r.Keyspace.Name)
-			return err
+			return printResult(cmd, r.Keyspace, "Keyspace %s is ready.\n", r.Keyspace.Name)
 		})
 	k.register(cmd.Flags())
 	return cmd
@@ -176,42 +172,36 @@ func (c *connectionFlags) newKeyspaceSetCommand() *cobra.Command {
 			if err := settings.CheckAppliedTo(r.Keyspace); err != nil {
 				return err
 			}
-			return printKeyspace(cmd.OutOrStdout(), r.Keyspace)
+			return printKeyspace(cmd, r.Keyspace)
 		})
 	k.register(cmd.Flags())
 	return cmd
 }
 
 func (c *connectionFlags) newKeyspaceGetCommand() *cobra.Command {
-	var asJSON bool
-	cmd := c.newKeyspaceRPCCommand("get NAME", "Show the settings and size of a keyspace", 1,
+	return c.newKeyspaceRPCCommand("get NAME", "Show the settings and size of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: args[0]})
 			if err != nil {
 				return err
 			}
-			if asJSON {
-				return printJSON(cmd.OutOrStdout(), r.Keyspace)
-			}
-			return printKeyspace(cmd.OutOrStdout(), r.Keyspace)
+			return printKeyspace(cmd, r.Keyspace)
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON.")
-	return cmd
 }
 
 func (c *connectionFlags) newKeyspaceListCommand() *cobra.Command {
-	var asJSON, deleted bool
+	var deleted bool
 	cmd := c.newKeyspaceRPCCommand("list", "List all keyspaces except the default keyspace", 0,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, _ []string) error {
-			r, err := s.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: deleted, OmitClientCa: !asJSON})
+			r, err := s.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: deleted, OmitClientCa: !wantsJSON(cmd)})
 			if err != nil {
 				return err
 			}
 			out := cmd.OutOrStdout()
 			if deleted {
-				return printDeletedKeyspaces(out, r.Deleted, asJSON)
+				return printDeletedKeyspaces(out, r.Deleted, wantsJSON(cmd))
 			}
-			if asJSON {
+			if wantsJSON(cmd) {
 				return printJSON(out, r.Keyspaces...)
 			}
 			w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -222,7 +212,6 @@ func (c *connectionFlags) newKeyspaceListCommand() *cobra.Command {
 			}
 			return w.Flush()
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON, one keyspace per line.")
 	cmd.Flags().BoolVar(&deleted, "deleted", false, "List the soft-deleted keyspaces, which can be undeleted.")
 	return cmd
 }
@@ -235,9 +224,8 @@ func (c *connectionFlags) newKeyspaceCompactCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is compacted to revision %d.\n", r.Keyspace.Name,
+			return printResult(cmd, r.Keyspace, "Keyspace %s is compacted to revision %d.\n", r.Keyspace.Name,
 				r.Keyspace.CompactRevision)
-			return err
 		})
 	cmd.Flags().Int64Var(&rev, "revision", 0, "Oldest revision to keep (0 means the current revision).")
 	return cmd
@@ -246,11 +234,11 @@ func (c *connectionFlags) newKeyspaceCompactCommand() *cobra.Command {
 func (c *connectionFlags) newKeyspaceDisarmCommand() *cobra.Command {
 	return c.newKeyspaceRPCCommand("disarm NAME", "Disarm the alarms of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			if _, err := s.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: args[0]}); err != nil {
+			r, err := s.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: args[0]})
+			if err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s has no alarms.\n", args[0])
-			return err
+			return printResult(cmd, r.Keyspace, "Keyspace %s has no alarms.\n", args[0])
 		})
 }
 
@@ -266,8 +254,7 @@ func (c *connectionFlags) newKeyspaceMoveCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is in group %d.\n", r.Keyspace.Name, r.Keyspace.Group)
-				return err
+				return printResult(cmd, r.Keyspace, "Keyspace %s is in group %d.\n", r.Keyspace.Name, r.Keyspace.Group)
 			}))
 }
 
@@ -315,100 +302,4 @@ func withConfirmation(cmd *cobra.Command, consequence string) *cobra.Command {
 		return promptForConfirmation(cmd, fmt.Sprintf(consequence, args[0]), args[0])
 	}
 	return cmd
-}
-
-func printJSON[M proto.Message](out io.Writer, all ...M) error {
-	for _, k := range all {
-		b, err := protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true}.Marshal(k)
-		if err != nil {
-			return err
-		}
-		var line json.RawMessage = b
-		if b, err = json.Marshal(line); err != nil { // compact the output: protojson adds random whitespace
-			return err
-		}
-		if _, err := fmt.Fprintln(out, string(b)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func printKeyspace(out io.Writer, k *metastorepb.Keyspace) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	s := k.Settings
-	ca := "same as the members"
-	if len(s.ClientCa) > 0 {
-		ca = "keyspace-specific"
-	}
-	for _, line := range [][2]string{
-		{"Name", k.Name},
-		{"Group", fmt.Sprint(k.Group)},
-		{"Revision", fmt.Sprint(k.Revision)},
-		{"Compacted to", fmt.Sprint(max(k.CompactRevision, 0))},
-		{"Keys", fmt.Sprint(k.Keys)},
-		{"Size", formatSize(k.SizeBytes)},
-		{"Quota", formatSize(k.QuotaBytes)},
-		{"Quota protection", formatQuotaProtection(s.GetQuotaProtection())},
-		{"Requests per second", formatLimit(s.GetRequestsPerSecond())},
-		{"Watchers", fmt.Sprintf("%d on this member, limit %s", k.Watchers, formatLimit(s.GetWatchers()))},
-		{"Leases", fmt.Sprint(k.Leases)},
-		{"History", formatHistoryRetention(s.GetHistorySeconds())},
-		{"Client CA", ca},
-		{"Alarms", formatAlarms(k)},
-	} {
-		fmt.Fprintf(w, "%s:\t%s\n", line[0], line[1]) // w.Flush below reports any write error
-	}
-	return w.Flush()
-}
-
-func formatSize(bytes int64) string {
-	if bytes < 0 {
-		return "no limit"
-	}
-	return humanize.IBytes(uint64(bytes))
-}
-
-func formatLimit(n int64) string {
-	switch {
-	case n == 0:
-		return "default"
-	case n < 0:
-		return "none"
-	}
-	return fmt.Sprint(n)
-}
-
-func formatQuotaProtection(n int64) string {
-	switch {
-	case n == 0:
-		return "default"
-	case n < 0:
-		return "off"
-	}
-	return "on"
-}
-
-func formatHistoryRetention(seconds int64) string {
-	switch {
-	case seconds == 0:
-		return "default"
-	case seconds < 0:
-		return "all"
-	}
-	return (time.Duration(seconds) * time.Second).String()
-}
-
-func formatAlarms(k *metastorepb.Keyspace) string {
-	switch {
-	case k.Reloading, k.Importing && k.Replica:
-		return "loading a snapshot"
-	case k.Importing:
-		return "being imported"
-	case k.Fenced:
-		return strings.Join(append([]string{"fenced"}, k.Alarms...), " ")
-	case len(k.Alarms) == 0:
-		return "none"
-	}
-	return strings.Join(k.Alarms, " ")
 }

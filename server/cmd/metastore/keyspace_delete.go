@@ -32,8 +32,7 @@ func (c *connectionFlags) newKeyspaceDeleteCommand() *cobra.Command {
 				text += "It cannot be undeleted, " +
 					"because its import was incomplete or the cluster still needs \"metastore upgrade finish\".\n"
 			}
-			_, err = io.WriteString(cmd.OutOrStdout(), text)
-			return err
+			return printResult(cmd, r, "%s", text)
 		})
 	cmd.Flags().BoolVar(&now, "now", false, "Purge the keyspace's data immediately. It cannot be undeleted.")
 	cmd.Flags().Uint32Var(&id, "id", 0, "Delete the keyspace only if it has this ID. With --now, the ID may refer to a "+
@@ -79,8 +78,7 @@ func (c *connectionFlags) newKeyspaceUndeleteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is undeleted.\n", r.Keyspace.Name)
-			return err
+			return printResult(cmd, r.Keyspace, "Keyspace %s is undeleted.\n", r.Keyspace.Name)
 		})
 	cmd.Flags().StringVar(&as, "as", "", "New name for the keyspace, if its original name is now in use.")
 	cmd.Flags().Uint32Var(&id, "id", 0, "ID of the keyspace, if several with this name were deleted (0 means the most recently deleted).")

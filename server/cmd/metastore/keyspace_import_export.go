@@ -26,7 +26,7 @@ func (c *connectionFlags) newKeyspaceImportCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1],
+			return uploadSnapshotFile(ctx, cmd, s, args[1],
 				&metastorepb.KeyspaceImportRequest{Name: args[0], Settings: settings, SkipHashCheck: skipHash})
 		})
 	k.register(cmd.Flags())
@@ -42,7 +42,7 @@ func (c *connectionFlags) newKeyspaceRestoreCommand() *cobra.Command {
 	var skipHash bool
 	cmd := c.newKeyspaceRPCCommand("restore NAME FILE", "Replace the contents of a keyspace with a snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1],
+			return uploadSnapshotFile(ctx, cmd, s, args[1],
 				&metastorepb.KeyspaceImportRequest{Name: args[0], Restore: true, SkipHashCheck: skipHash})
 		})
 	registerSkipHashCheckFlag(cmd.Flags(), &skipHash)
@@ -52,7 +52,7 @@ func (c *connectionFlags) newKeyspaceRestoreCommand() *cobra.Command {
 // uploadSnapshotFile streams a snapshot file to the Import RPC and prints the result. r is the first request of the
 // stream.
 func uploadSnapshotFile(
-	ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest,
+	ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest,
 ) error {
 	f, err := etcdsnap.OpenDecompressingReader(path)
 	if err != nil {
@@ -62,6 +62,10 @@ func uploadSnapshotFile(
 	done, err := backup.UploadSnapshot(ctx, s, f, r)
 	if err != nil {
 		return err
+	}
+	out := cmd.OutOrStdout()
+	if wantsJSON(cmd) {
+		return printJSON(out, done)
 	}
 	if done.Leaseless > 0 {
 		fmt.Fprintf(out, "%d keys were imported without their lease, which the file does not contain.\n", done.Leaseless)
@@ -101,7 +105,7 @@ func (c *connectionFlags) newKeyspaceExportCommand() *cobra.Command {
 				if err := os.Rename(f.Name(), args[1]); err != nil {
 					return err
 				}
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s was exported to %s.\n", args[0], args[1])
-				return err
+				result := map[string]string{"name": args[0], "file": args[1]}
+				return printResult(cmd, result, "Keyspace %s was exported to %s.\n", args[0], args[1])
 			}))
 }

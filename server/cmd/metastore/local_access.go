@@ -35,10 +35,11 @@ var initProcessDir = "/proc/1"
 // discoverLocalConnection returns the connection settings for the member running in this container, based on its
 // command line, environment and config file. If there is no such member, it returns etcd's default endpoint.
 func discoverLocalConnection() (localMemberConnection, error) {
-	a := localMemberConnection{endpoint: "127.0.0.1:2379"}
+	a := localMemberConnection{endpoint: defaultEndpoint}
 	line, err := os.ReadFile(filepath.Join(initProcessDir, "cmdline"))
 	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
-	if err != nil || !runsMember(args[0]) || len(args) > 1 && !strings.HasPrefix(args[1], "-") {
+	hasSubcommand := len(args) > 1 && !strings.HasPrefix(args[1], "-")
+	if err != nil || !runsMember(args[0]) || hasSubcommand {
 		return a, nil // the container's main process is not a MetaStore member
 	}
 	c, err := serverflags.ParseWithoutValidation(args[1:])
@@ -97,7 +98,8 @@ func (a *localMemberConnection) isClientCertAccepted(u url.URL) bool {
 	if err != nil || readErr != nil || u.Scheme != "https" {
 		return true
 	}
-	accepted, roots := true, x509.NewCertPool()
+	accepted := true
+	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(trusted)
 	c, err := tls.DialWithDialer(&net.Dialer{Timeout: tlsProbeTimeout}, "tcp", u.Host, &tls.Config{
 		MinVersion: tls.VersionTLS12, RootCAs: roots,

@@ -14,8 +14,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"syscall"
@@ -27,39 +25,11 @@ import (
 	"metastore.io/metastore/server/node"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/rpc"
-	"metastore.io/metastore/server/store/engine/rocksdb"
 	"metastore.io/metastore/server/sys/crash"
 	"metastore.io/metastore/server/sys/disk"
 	"metastore.io/metastore/server/sys/goheap"
 	"metastore.io/metastore/server/sys/processors"
 )
-
-// rootLongHelp returns the introduction of metastore --help.
-func rootLongHelp() string {
-	const maxLineWidth = 90
-	lines := []string{"metastore runs a member. It accepts etcd's flags and adds its own:"}
-	for _, word := range strings.Fields("--" + strings.Join(serverflags.MetaStoreFlagNames(), ", --")) {
-		if last := &lines[len(lines)-1]; len(*last)+1+len(word) <= maxLineWidth {
-			*last += " " + word
-		} else {
-			lines = append(lines, word)
-		}
-	}
-	return fmt.Sprintf(rootLongHelpFormat, strings.Join(lines, "\n"))
-}
-
-const rootLongHelpFormat = `A replicated metadata store that implements the etcd v3 API. Without a command,
-%s
-and those that start with --rocksdb-.
-
-Each flag except --help and --version has an environment variable, such as
-ETCD_DATA_DIR for --data-dir. Setting both a flag and its variable is an error.
-
---config-file reads a YAML file in etcd's format, whose top-level keys are flag names.
-With a file, etcd's flags and their variables are ignored. MetaStore's own flags and
-their variables still apply, unless the file also sets them. An unknown key is ignored
-with a warning, but a key that resembles one of MetaStore's own flags is an error. If a
-key is repeated, the last value is used.`
 
 func main() { os.Exit(run(os.Args[1:])) }
 
@@ -103,7 +73,7 @@ func newRootCommand() *cobra.Command {
 	f := serverflags.Flags{StandsInForEtcd: standsInForEtcd()}
 	root := &cobra.Command{
 		Use:           "metastore",
-		Long:          rootLongHelp(),
+		Long:          rootLongHelp,
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -120,34 +90,21 @@ func newRootCommand() *cobra.Command {
 			"metastore ctl for etcdctl commands", args[0]))
 	}
 	f.Register(root.Flags())
-	root.AddCommand(newCtlCommand(), newSnapshotCommand(), newBackupCommand(), newCheckCommand(), newUpgradeCommand(),
-		newKeyspaceCommand(), newReplicaCommand(), newGroupCommand(), newDashboardCommand(), newGRPCProxyCommand(),
-		newGatewayCommand(), newUsageCommand(), newBenchCommand(), newTopCommand(), &cobra.Command{
-			Use: "version", Short: "Print version information", Args: cobra.NoArgs,
-			Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), versionText()) },
-		})
+	addCommandGroup(root, "Cluster commands",
+		newCtlCommand(), newKeyspaceCommand(), newGroupCommand(), newUpgradeCommand())
+	addCommandGroup(root, "Backup and migration commands", newBackupCommand(), newSnapshotCommand(), newReplicaCommand())
+	addCommandGroup(root, "Troubleshooting commands",
+		newUsageCommand(), newTopCommand(), newDashboardCommand(), newCheckCommand(), newBenchCommand())
+	addCommandGroup(root, "Proxy commands", newGRPCProxyCommand(), newGatewayCommand())
+	const otherCommands = "Other commands"
+	addCommandGroup(root, otherCommands, newVersionCommand(), newIgnoredFlagsTopic())
+	root.SetCompletionCommandGroupID(otherCommands)
+	applyConventions(root)
 	return root
 }
 
 func explainFlagError(cmd *cobra.Command, err error) error {
 	return usageError(fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath()))
-}
-
-func versionText() string {
-	return fmt.Sprintf("etcd Version: %s\nMetaStore Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\nRocksDB Version: %s\n",
-		rpc.EtcdVersion, rpc.Version, gitCommit(), runtime.Version(), runtime.GOOS, runtime.GOARCH, rocksdb.Version())
-}
-
-// gitCommit returns the commit that the binary was built from, if the build recorded it.
-func gitCommit() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			if s.Key == "vcs.revision" {
-				return s.Value
-			}
-		}
-	}
-	return "unknown"
 }
 
 // runMember runs a member until it receives a signal or fails.

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap/zapgrpc"
 	"google.golang.org/grpc/grpclog"
 
+	"metastore.io/metastore/server/cmd/metastore/cliflag"
 	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/tools/proxy"
 )
@@ -41,7 +42,7 @@ func newGRPCProxyCommand() *cobra.Command {
 	fs := start.Flags()
 	fs.BoolVar(&debug, "debug", false, "Enable debug logging.")
 	registerProxyFlags(fs, &p)
-	registerProxyTLSFlags(fs, &p)
+	cliflag.Group(fs, "TLS flags", func(fs *pflag.FlagSet) { registerProxyTLSFlags(fs, &p) })
 	group.AddCommand(start)
 	return group
 }
@@ -103,7 +104,7 @@ func registerProxyTLSFlags(fs *pflag.FlagSet, p *proxy.GRPCProxy) {
 }
 
 func registerEndpointFlags(fs *pflag.FlagSet, d *proxy.SRVDiscovery, endpoints *[]string) {
-	fs.StringSliceVar(endpoints, "endpoints", []string{"127.0.0.1:2379"}, "Comma-separated list of member endpoints.")
+	fs.StringSliceVar(endpoints, "endpoints", []string{defaultEndpoint}, "Comma-separated list of member endpoints.")
 	fs.StringVar(&d.Domain, "discovery-srv", "", "DNS domain whose SRV records list the members.")
 	fs.StringVar(&d.ServiceName, "discovery-srv-name", "", "Suffix of the service name in DNS SRV discovery.")
 	fs.BoolVar(&d.SkipEndpointValidation, "insecure-discovery", false, "Accept SRV records without verifying the endpoints over TLS.")

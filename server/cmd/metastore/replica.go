@@ -38,6 +38,7 @@ func newReplicaCommand() *cobra.Command {
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.registerFlags(cmd.PersistentFlags())
+	registerOutputFlags(cmd.PersistentFlags())
 	cmd.PersistentFlags().Lookup("timeout").Usage += " The default does not apply to start and promote."
 	cmd.AddCommand(c.newReplicaStartCommand(), c.newReplicaStatusCommand(), c.newReplicaPromoteCommand(),
 		c.newReplicaRPCCommand("detach", "Make a replica a writable copy without touching its source, to end a rehearsal",
@@ -60,6 +61,7 @@ type replicaClient struct {
 	metastorepb.ReplicasClient
 	keyspace    string
 	out, errOut io.Writer
+	asJSON      bool
 	// adviceArgs directs an advised replica command to the same keyspace and cluster.
 	adviceArgs string
 }
@@ -76,13 +78,14 @@ func (c *connectionFlags) newReplicaRPCCommand(name, short string, do func(conte
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 				keyspace := strings.Join(args, "")
-				return completeAdvice(cmd, do(ctx, replicaClient{
+				return do(ctx, replicaClient{
 					ReplicasClient: metastorepb.NewReplicasClient(client.ActiveConnection()),
 					keyspace:       keyspace,
 					out:            cmd.OutOrStdout(),
 					errOut:         cmd.ErrOrStderr(),
 					adviceArgs:     cmp.Or(keyspace, "default") + connectionArgs(cmd),
-				}))
+					asJSON:         wantsJSON(cmd),
+				})
 			})
 		},
 	}
@@ -111,7 +114,8 @@ func (c *connectionFlags) newReplicaStartCommand() *cobra.Command {
 				return fmt.Errorf("stopped waiting, because the replica now has the source's users; it continues, "+
 					"so add the --user of one with the root role to: metastore replica status %s", r.adviceArgs)
 			}
-			c.user, c.readPasswordFromStdin = source.Username+":"+source.Password, false
+			c.username = source.Username
+			c.password = source.Password
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 				r.ReplicasClient = metastorepb.NewReplicasClient(client.ActiveConnection())
 				return r.awaitStart(ctx)
@@ -155,16 +159,9 @@ func (c *connectionFlags) newReplicaStartCommand() *cobra.Command {
 }
 
 func (c *connectionFlags) newReplicaStatusCommand() *cobra.Command {
-	var asJSON bool
-	cmd := c.newReplicaRPCCommand("status", "Show the phase and the lag of a replica", func(ctx context.Context, r replicaClient) error {
-		s, err := r.Status(ctx, &metastorepb.ReplicaStatusRequest{Keyspace: r.keyspace})
-		if err == nil && asJSON {
-			return printJSON(r.out, withKeyspaces(s)...)
-		}
-		return r.print(s, err)
+	return c.newReplicaRPCCommand("status", "Show the phase and the lag of a replica", func(ctx context.Context, r replicaClient) error {
+		return r.print(r.Status(ctx, &metastorepb.ReplicaStatusRequest{Keyspace: r.keyspace}))
 	})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON, one keyspace per line.")
-	return cmd
 }
 
 func (c *connectionFlags) newReplicaPromoteCommand() *cobra.Command {
@@ -194,8 +191,9 @@ var authErrors = []error{
 func (r replicaClient) awaitStart(ctx context.Context) error {
 	s, err := r.await(ctx, func(s *metastorepb.ReplicaStatusResponse) bool {
 		k := s.Replica
-		return k.Phase != metastorepb.ReplicaPhase_REPLICA_LOADING &&
-			(k.Phase != metastorepb.ReplicaPhase_REPLICA_STARTING || k.Error != "") && !s.IsStandbyLoading()
+		loading := k.Phase == metastorepb.ReplicaPhase_REPLICA_LOADING || s.IsStandbyLoading()
+		connecting := k.Phase == metastorepb.ReplicaPhase_REPLICA_STARTING && k.Error == ""
+		return !loading && !connecting
 	})
 	switch s.GetReplica().GetPhase() {
 	case metastorepb.ReplicaPhase_REPLICA_STARTING:
@@ -244,6 +242,9 @@ func withKeyspaces(s *metastorepb.ReplicaStatusResponse) []*metastorepb.Replica 
 func (r replicaClient) print(s *metastorepb.ReplicaStatusResponse, err error) error {
 	if err != nil {
 		return err
+	}
+	if r.asJSON {
+		return printJSON(r.out, withKeyspaces(s)...)
 	}
 	w := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "KEYSPACE\tPHASE\tREVISION\tLAG\tDETAILS") // w.Flush below reports any write error

@@ -31,8 +31,9 @@ func newSnapshotCommand() *cobra.Command {
 }
 
 func registerStatusFormatFlag(c *cobra.Command) {
-	c.PersistentFlags().StringP("write-out", "w", "simple",
+	c.PersistentFlags().StringP(writeOutFlag, "w", formatSimple,
 		"Output format of the status command: "+strings.Join(snapshotStatusFormats, ", ")+".")
+	registerJSONFlag(c.PersistentFlags())
 }
 
 // noEffectUsage begins the help text of an etcdutl flag that MetaStore ignores.
@@ -94,7 +95,8 @@ func newSnapshotRestoreCommand() *cobra.Command {
 		if c.DataDir == "" {
 			c.DataDir = c.Name + dirSuffix
 		}
-		o.SnapshotPath, c.WritesEtcdDBPlaceholder = args[0], standsInForEtcd() || !fs.Changed(serverflags.StorageEngineFlag)
+		o.SnapshotPath = args[0]
+		c.WritesEtcdDBPlaceholder = standsInForEtcd() || !fs.Changed(serverflags.StorageEngineFlag)
 		if skipHash {
 			o.HashCheck = etcdsnap.HashSkipped
 		}

@@ -28,7 +28,7 @@ func newSnapshotStatusCommand() *cobra.Command {
 		Short: "Print the hash, revision, total keys, total size and storage version of a snapshot",
 		Args:  requireOneFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			format := cmd.Flag("write-out").Value.String()
+			format := cmd.Flag(writeOutFlag).Value.String()
 			if !slices.Contains(snapshotStatusFormats, format) {
 				return usageError(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format,
 					strings.Join(snapshotStatusFormats, ", ")))

@@ -25,7 +25,7 @@ together. One endpoint is enough. A tenant's endpoint shows only its keyspace. I
 authentication is enabled, the command requires the root role.
 
 In a terminal, the output refreshes until you press Ctrl-C. Otherwise, and with --once or
---json, the command prints one sample and exits.
+--json, the command prints one sample and exits. JSON has counts instead of rates.
 
 In a member's container, the endpoint and certificates are taken from the member's
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
@@ -35,10 +35,10 @@ const clearScreen = "\x1b[H\x1b[2J"
 
 type topFlags struct {
 	connectionFlags
-	duration     time.Duration
-	limit        int32
-	keyspace     string
-	once, asJSON bool
+	duration time.Duration
+	limit    int32
+	keyspace string
+	once     bool
 }
 
 func newTopCommand() *cobra.Command {
@@ -53,7 +53,7 @@ func newTopCommand() *cobra.Command {
 	fs.Int32Var(&f.limit, "limit", 10, "Maximum number of rows in each table, up to 100.")
 	fs.StringVar(&f.keyspace, "keyspace", "", "Show only this tenant keyspace (for cluster administrators).")
 	fs.BoolVar(&f.once, "once", false, "Print one sample and exit, even in a terminal.")
-	fs.BoolVar(&f.asJSON, "json", false, "Print one sample as JSON, with counts instead of rates.")
+	registerOutputFlags(fs)
 	return cmd
 }
 
@@ -66,7 +66,7 @@ func (f *topFlags) run(cmd *cobra.Command) error {
 	}
 	out := cmd.OutOrStdout()
 	file, isFile := out.(*os.File)
-	refresh := isFile && term.IsTerminal(int(file.Fd())) && !f.once && !f.asJSON
+	refresh := isFile && term.IsTerminal(int(file.Fd())) && !f.once && !wantsJSON(cmd)
 	return f.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 		r, err := f.sample(ctx, client)
 		switch {
@@ -74,7 +74,7 @@ func (f *topFlags) run(cmd *cobra.Command) error {
 			return nil
 		case err != nil:
 			return err
-		case f.asJSON:
+		case wantsJSON(cmd):
 			return printJSON(out, r)
 		case !refresh:
 			return topview.New(r).WriteText(out)

@@ -28,12 +28,16 @@ func newUpgradeCommand() *cobra.Command {
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.registerFlags(cmd.PersistentFlags())
+	registerOutputFlags(cmd.PersistentFlags())
 	cmd.AddCommand(&cobra.Command{
 		Use: "status", Short: "Show the members' versions and the cluster's feature level", Args: cobra.NoArgs,
 		RunE: c.newUpgradeRunFunc(func(ctx context.Context, cmd *cobra.Command, u metastorepb.UpgradesClient) error {
 			s, err := u.Status(ctx, &metastorepb.UpgradeStatusRequest{})
 			if err != nil {
 				return err
+			}
+			if wantsJSON(cmd) {
+				return printJSON(cmd.OutOrStdout(), s)
 			}
 			return printUpgradeStatus(cmd.OutOrStdout(), s, connectionArgs(cmd))
 		}),
@@ -44,8 +48,7 @@ func newUpgradeCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "All features that the members support are now enabled (feature level %d).\n", r.Level)
-			return err
+			return printResult(cmd, r, "All features that the members support are now enabled (feature level %d).\n", r.Level)
 		}),
 	})
 	return cmd
@@ -64,14 +67,15 @@ func (c *connectionFlags) newUpgradeRunFunc(
 func printUpgradeStatus(out io.Writer, s *metastorepb.UpgradeStatusResponse, connectionArgs string) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "MEMBER\tNAME\tVERSION\tFEATURES") // w.Flush below reports any write error
-	hasOldMember, hasUnreachableMember := false, false
+	var hasOldMember, hasUnreachableMember bool
 	for _, m := range s.Members {
 		features := fmt.Sprintf("level %d", m.Level)
 		if m.Error != "" {
 			features = "unreachable: " + m.Error
+			hasUnreachableMember = true
+		} else if m.Level < s.NewestLevel {
+			hasOldMember = true
 		}
-		hasOldMember = hasOldMember || m.Error == "" && m.Level < s.NewestLevel
-		hasUnreachableMember = hasUnreachableMember || m.Error != ""
 		fmt.Fprintf(w, "%x\t%s\t%s\t%s\n", m.Id, m.Name, m.Version, features)
 	}
 	if err := w.Flush(); err != nil {

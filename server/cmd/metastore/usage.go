@@ -31,7 +31,6 @@ func newUsageCommand() *cobra.Command {
 	c := &connectionFlags{}
 	var keyspace string
 	var limit int
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "usage [PREFIX]", Short: "Show which prefixes and keys take the space", Long: usageLongHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -57,7 +56,7 @@ func newUsageCommand() *cobra.Command {
 					return errors.New("the member does not report its usage: it runs etcd or an older MetaStore")
 				case err != nil:
 					return err
-				case asJSON:
+				case wantsJSON(cmd):
 					return printJSON(cmd.OutOrStdout(), r)
 				}
 				return printUsage(cmd.OutOrStdout(), r)
@@ -69,7 +68,7 @@ func newUsageCommand() *cobra.Command {
 		"Keyspace to report on, for cluster administrators (default: that of the endpoint).")
 	cmd.Flags().IntVar(&limit, "limit", 15,
 		"Maximum number of prefixes. The other tables get a third as many rows, but at least 5.")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON.")
+	registerOutputFlags(cmd.Flags())
 	return cmd
 }
 

@@ -43,6 +43,9 @@ func TestProgramsHaveAllFlagsOfEtcd(t *testing.T) {
 		}
 		want := helpText(t, filepath.Join(upstream, words[0]), words)
 		got := flagsInHelp(helpText(t, member.Binary, words))
+		if line == "etcd" {
+			got = append(got, flagsInHelp(helpText(t, member.Binary, []string{"etcd", "help", "ignored-flags"}))...)
+		}
 		for _, flag := range flagsInHelp(want) {
 			compared++
 			if slices.Contains(got, flag) {

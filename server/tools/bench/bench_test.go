@@ -69,6 +69,8 @@ func runScenario(t *testing.T, name string, flags ...string) (*Report, error) {
 	var c Config
 	fs := pflag.NewFlagSet(name, pflag.ContinueOnError)
 	s.AddFlags(&c, fs)
+	fs.StringSliceVar(&c.Endpoints, "endpoints", []string{"127.0.0.1:0"}, "")
+	fs.StringVar(&c.TLS.TrustedCAFile, "cacert", "", "")
 	if err := fs.Parse(flags); err != nil {
 		t.Fatal(err)
 	}

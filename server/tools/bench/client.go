@@ -3,8 +3,12 @@ package bench
 import (
 	"context"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"math"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -35,13 +39,35 @@ type rpcStream interface {
 
 func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (rpcClient, error) {
 	if c.ClientKind == ClientKindGRPC {
-		return dialGRPC(ctx, endpoint, c.KeyspaceHostName, tls)
+		return c.dialGRPC(ctx, endpoint, tls)
 	}
-	conn, err := lean.Dial(ctx, endpoint, lean.Options{TLS: tls, Authority: c.KeyspaceHostName})
+	token, err := c.authenticate(ctx, endpoint, tls)
+	if err != nil {
+		return nil, fmt.Errorf("authenticate at %s: %w", endpoint, err)
+	}
+	conn, err := lean.Dial(ctx, endpoint, lean.Options{TLS: tls, Authority: c.KeyspaceHostName, AuthToken: token})
 	if err != nil {
 		return nil, err
 	}
 	return lightweightGRPCClient{conn}, nil
+}
+
+// authenticate returns a token for the configured user, or none if there is no user or authentication is disabled.
+func (c *Config) authenticate(ctx context.Context, endpoint string, tls *tls.Config) (string, error) {
+	if c.Username == "" {
+		return "", nil
+	}
+	conn, err := lean.Dial(ctx, endpoint, lean.Options{TLS: tls, Authority: c.KeyspaceHostName})
+	if err != nil {
+		return "", err
+	}
+	var response pb.AuthenticateResponse
+	request := &pb.AuthenticateRequest{Name: c.Username, Password: c.Password}
+	err = conn.Invoke(ctx, pb.Auth_Authenticate_FullMethodName, request, &response)
+	if errors.Is(rpctypes.Error(err), rpctypes.ErrAuthNotEnabled) {
+		err = nil
+	}
+	return response.Token, errors.Join(err, conn.Close())
 }
 
 type lightweightGRPCClient struct{ *lean.Conn }
@@ -92,16 +118,21 @@ type grpcClient struct {
 	conn *grpc.ClientConn
 }
 
-func dialGRPC(ctx context.Context, endpoint, authority string, tls *tls.Config) (rpcClient, error) {
+func (c *Config) dialGRPC(ctx context.Context, endpoint string, tls *tls.Config) (rpcClient, error) {
 	config := clientv3.Config{Endpoints: []string{endpoint}, TLS: tls, Context: context.WithoutCancel(ctx), Logger: zap.NewNop()}
-	if authority != "" {
-		config.DialOptions = []grpc.DialOption{grpc.WithAuthority(authority)}
+	if c.Username != "" {
+		config.Username = c.Username
+		config.Password = c.Password
+		config.DialTimeout = c.ResponseTimeout
 	}
-	c, err := clientv3.New(config)
+	if c.KeyspaceHostName != "" {
+		config.DialOptions = []grpc.DialOption{grpc.WithAuthority(c.KeyspaceHostName)}
+	}
+	client, err := clientv3.New(config)
 	if err != nil {
 		return nil, err
 	}
-	return grpcClient{c, c.ActiveConnection()}, nil
+	return grpcClient{client, client.ActiveConnection()}, nil
 }
 
 var unlimitedCallOptions = []grpc.CallOption{

@@ -20,6 +20,8 @@ const (
 // Config holds the settings of a run. AddFlags sets the defaults, and Validate checks the values.
 type Config struct {
 	Endpoints         []string
+	Username          string
+	Password          string
 	KeyspaceHostName  string
 	ClientKind        string
 	ConnectionCount   int
@@ -58,15 +60,13 @@ type Config struct {
 	LeaseTTLSeconds int64
 }
 
-// AddFlags adds the flags common to all scenarios.
+// AddFlags adds the flags common to all scenarios. The caller sets the endpoints and credentials.
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
-	fs.StringSliceVar(&c.Endpoints, "endpoints", []string{"127.0.0.1:2379"}, "Comma-separated member endpoints; connections are "+
-		"distributed round-robin. https:// enables TLS.")
 	fs.StringVar(&c.KeyspaceHostName, "host-name", "", "Host name of the keyspace to benchmark. It is sent as the HTTP/2 "+
 		":authority header; connections still go to --endpoints.")
 	fs.StringVar(&c.ClientKind, "client", ClientKindLean,
 		"gRPC client implementation: lean (built-in, with low CPU overhead) or grpc (etcd's Go client).")
-	fs.IntVar(&c.ConnectionCount, "connections", 1, "Number of connections.")
+	fs.IntVar(&c.ConnectionCount, "connections", 1, "Number of connections, distributed round-robin over the endpoints.")
 	fs.IntVar(&c.InFlightRequests, "in-flight", 64, "Number of concurrent requests, across all connections.")
 	fs.IntVar(&c.RequestsPerSecond, "rate", 0,
 		"Target requests per second, across all connections; 0 is unlimited. If slow responses delay a "+
@@ -78,10 +78,6 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.Uint64Var(&c.Seed, "seed", 1, "Seed for the random keys, values and request order.")
 	fs.IntSliceVar(&c.ServerPIDs, "server-pid", nil,
 		"Comma-separated process IDs of local members, to measure their CPU time, memory and disk writes.")
-	fs.StringVar(&c.TLS.CertFile, "cert", "", "Client certificate file.")
-	fs.StringVar(&c.TLS.KeyFile, "key", "", "Private key file of the client certificate.")
-	fs.StringVar(&c.TLS.TrustedCAFile, "cacert", "", "CA bundle for verifying the server's certificate.")
-	fs.BoolVar(&c.TLS.InsecureSkipVerify, "insecure-skip-tls-verify", false, "Skip verification of the server's certificate.")
 	fs.StringVar(&c.KeyPrefix, "prefix", "bench/", "Prefix of all keys.")
 	fs.IntVar(&c.KeySizeBytes, "key-size", 32, "Size of a key, in bytes.")
 	fs.IntVar(&c.ValueSizeBytes, "value-size", 256, "Size of a value, in bytes.")

@@ -16,6 +16,8 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"metastore.io/metastore/server/cmd/metastore/cliflag"
 )
 
 // configFileSection is a nested mapping in etcd's config file. Each of its keys is either a flag or a
@@ -133,7 +135,8 @@ func locateSyntaxError(file []byte) string {
 			key, _, _ := bytes.Cut(setting, []byte(":"))
 			return fmt.Sprintf(" (in %q, line %d)", bytes.TrimSpace(key), first)
 		}
-		setting, first = slices.Clone(l), i+1
+		setting = slices.Clone(l)
+		first = i + 1
 	}
 	return ""
 }
@@ -197,7 +200,9 @@ func (f *Flags) setFlagFromConfigFile(fs *pflag.FlagSet, key, flag string, v *ya
 // resemblesMetaStoreFlag reports whether a key starts with the same four letters as one of MetaStore's own flags.
 func resemblesMetaStoreFlag(fs *pflag.FlagSet, key string) (found bool) {
 	fs.VisitAll(func(fl *pflag.Flag) {
-		found = found || isMetaStoreFlag(fl) && strings.HasPrefix(fl.Name, key[:min(len(key), 4)])
+		if isMetaStoreFlag(fl) && strings.HasPrefix(fl.Name, key[:min(len(key), 4)]) {
+			found = true
+		}
 	})
 	return found
 }
@@ -208,10 +213,15 @@ func flagValueFromYAML(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok b
 	if v.Kind == yaml.AliasNode {
 		v = v.Alias
 	}
-	if v.Kind == yaml.ScalarNode && (v.Tag == "!!null" || v.Value == "") {
+	isEmpty := v.Tag == "!!null" || v.Value == ""
+	if v.Kind == yaml.ScalarNode && isEmpty {
 		return "", "", true
 	}
-	isInteger := v.ShortTag() == "!!int" || v.ShortTag() == "!!float" && expandScientificNotation(v.Value) != v.Value
+	isWholeFloat := v.ShortTag() == "!!float" && expandScientificNotation(v.Value) != v.Value
+	isInteger := v.ShortTag() == "!!int" || isWholeFloat
+	if cliflag.IsSize(fl) && !isInteger {
+		return v.Value, cliflag.SizeSyntax, cliflag.HasUnit(v.Value)
+	}
 	switch fl.Value.Type() {
 	case "bool":
 		var b bool
@@ -238,7 +248,8 @@ func flagValueFromYAML(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok b
 		var list []string
 		err := v.Decode(&list)
 		text = strings.Join(list, ",")
-		return text, "a list of strings", err == nil && (len(list) == 0 || len(splitList(text)) > 0)
+		hasOnlyBlanks := len(list) > 0 && len(splitList(text)) == 0
+		return text, "a list of strings", err == nil && !hasOnlyBlanks
 	}
 	return v.Value, "a string", v.Kind == yaml.ScalarNode
 }

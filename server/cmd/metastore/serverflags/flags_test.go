@@ -314,7 +314,7 @@ func TestBadConfigFiles(t *testing.T) {
 		"quoted bool":     {"pre-vote: 'true'\n", []string{`pre-vote: "true" is not valid: expected true or false, without quotes`}},
 		"quoted number": {
 			"quota-backend-bytes: \"4294967296\"\n",
-			[]string{`line 2: quota-backend-bytes: "4294967296" is not valid: expected an integer, without quotes`},
+			[]string{`line 2: quota-backend-bytes: "4294967296" is not valid: expected an integer, or a size such as 512Mi or 8GB, without quotes`},
 		},
 		"quoted nanoseconds": {"warning-apply-duration: '5000000'\n", []string{"without quotes"}},
 		"quoted nonsense": {

@@ -81,6 +81,15 @@ func registerIgnoredFlags(fs *pflag.FlagSet) {
 	}
 }
 
+// ExplainIgnoredFlags returns a line for each flag without effect, with the reason.
+func ExplainIgnoredFlags() string {
+	var text strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(ignoredFlags)) {
+		fmt.Fprintf(&text, "  --%s: %s\n", name, ignoredFlags[name].reason)
+	}
+	return text.String()
+}
+
 // validateIgnoredFlags validates the etcd flags that MetaStore accepts but ignores, so that a value that etcd
 // would reject is rejected here too.
 func validateIgnoredFlags(fs *pflag.FlagSet) error {
@@ -98,7 +107,9 @@ func validateIgnoredFlags(fs *pflag.FlagSet) error {
 	}
 	const million = 1_000_000
 	on, _ := fs.GetBool("enable-distributed-tracing")
-	if rate, err := fs.GetInt("distributed-tracing-sampling-rate"); on && (err != nil || rate < 0 || rate > million) {
+	rate, err := fs.GetInt("distributed-tracing-sampling-rate")
+	isValidRate := err == nil && rate >= 0 && rate <= million
+	if on && !isValidRate {
 		errs = append(errs, invalidFlagError("distributed-tracing-sampling-rate", rate, fmt.Sprintf("0 to %d", million)))
 	}
 	return errors.Join(errs...)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"metastore.io/metastore/server/cmd/metastore/cliflag"
 	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/node/config"
 )
@@ -14,36 +15,30 @@ func (f *Flags) Register(fs *pflag.FlagSet) {
 	f.cfg = config.Default()
 	fs.StringVar(&f.configFile, "config-file", "", "Path to the server configuration file. If set, etcd's flags and environment "+
 		"variables are ignored. Durations in the file may also be integers in nanoseconds.")
-	f.registerMemberFlags(fs)
-	f.registerClusterFlags(fs)
-	f.registerDiscoveryFlags(fs)
-	f.registerRaftFlags(fs)
-	f.registerLimitFlags(fs)
-	f.registerDataCheckFlags(fs)
-	f.registerTLSFlags(fs)
-	f.registerAuthFlags(fs)
-	f.registerLogFlags(fs)
-	own := pflag.NewFlagSet("", pflag.ContinueOnError)
-	f.registerMetaStoreFlags(own)
-	f.registerRocksDBFlags(own)
-	own.VisitAll(func(fl *pflag.Flag) {
-		annotate(fl, metaStoreAnnotation)
-		fs.AddFlag(fl)
-	})
-	registerIgnoredFlags(fs)
+	cliflag.Group(fs, "Member flags", f.registerMemberFlags)
+	cliflag.Group(fs, "Cluster flags", f.registerClusterFlags)
+	cliflag.Group(fs, "Quota, compaction and request flags", f.registerLimitFlags)
+	cliflag.Group(fs, "MetaStore's own flags", markedAsOwn(f.registerMetaStoreFlags))
+	cliflag.Group(fs, "TLS flags", f.registerTLSFlags)
+	cliflag.Group(fs, "Authentication flags", f.registerAuthFlags)
+	cliflag.Group(fs, "Logging flags", f.registerLogFlags)
+	cliflag.Group(fs, "Raft flags", f.registerRaftFlags)
+	cliflag.Group(fs, "Maintenance flags", f.registerDataCheckFlags)
+	cliflag.Group(fs, "Discovery flags", f.registerDiscoveryFlags)
+	cliflag.Group(fs, "MetaStore's own RocksDB flags", markedAsOwn(f.registerRocksDBFlags))
+	cliflag.Group(fs, cliflag.NoEffect, registerIgnoredFlags)
 	acceptScientificNotation(fs)
+	cliflag.AcceptSizeUnits(fs)
 }
 
-// MetaStoreFlagNames returns the names of the flags that etcd does not have, except for those of RocksDB.
-func MetaStoreFlagNames() (names []string) {
-	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
-	fs.SortFlags = false
-	new(Flags).registerMetaStoreFlags(fs)
-	fs.VisitAll(func(fl *pflag.Flag) { names = append(names, fl.Name) })
-	return names
+// markedAsOwn wraps a function that defines a group of flags that etcd does not have.
+func markedAsOwn(register func(*pflag.FlagSet)) func(*pflag.FlagSet) {
+	return func(group *pflag.FlagSet) {
+		register(group)
+		group.VisitAll(func(fl *pflag.Flag) { annotate(fl, metaStoreAnnotation) })
+	}
 }
 
-// registerMetaStoreFlags defines the flags that etcd does not have, in the order in which --help introduces them.
 func (f *Flags) registerMetaStoreFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	RegisterStorageEngineFlag(fs, &c.StorageEngine)
@@ -162,7 +157,7 @@ func (f *Flags) registerRaftFlags(fs *pflag.FlagSet) {
 
 func (f *Flags) registerLimitFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
-	fs.Int64Var(&c.QuotaBackendBytes, "quota-backend-bytes", 0, "Storage quota in bytes. Exceeding it raises the NOSPACE alarm, "+
+	fs.Int64Var(&c.QuotaBackendBytes, "quota-backend-bytes", 0, "Storage quota, such as 8Gi. Exceeding it raises the NOSPACE alarm, "+
 		"which blocks writes (0 means 2 GiB; negative disables the quota).")
 	fs.UintVar(&c.MaxTxnOps, "max-txn-ops", c.MaxTxnOps, "Maximum number of operations in a transaction.")
 	fs.UintVar(&c.MaxRequestBytes, "max-request-bytes", c.MaxRequestBytes, "Maximum client request size, in bytes.")

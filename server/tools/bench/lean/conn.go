@@ -40,6 +40,8 @@ type Options struct {
 	TLS *tls.Config // If TLS is nil, the connection is not encrypted.
 	// Authority is the :authority header of all requests. It defaults to the dialed address.
 	Authority string
+	// AuthToken, if not empty, is sent with all requests in etcd's token header.
+	AuthToken string
 	// StreamRecvWindowBytes and ConnRecvWindowBytes are the flow control windows for receiving, in bytes.
 	StreamRecvWindowBytes, ConnRecvWindowBytes int
 }
@@ -106,7 +108,7 @@ func Dial(ctx context.Context, addr string, opt Options) (*Conn, error) {
 	if authority == "" {
 		authority = addr
 	}
-	c.headerCache.init(authority, opt.TLS != nil)
+	c.headerCache.init(authority, opt.AuthToken, opt.TLS != nil)
 	c.writePreface()
 	r := &connReader{conn: c, bufReader: bufio.NewReaderSize(nc, readBufferBytes)}
 	r.framer = http2.NewFramer(nil, r.bufReader)

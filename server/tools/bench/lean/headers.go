@@ -19,7 +19,7 @@ type requestHeaderCache struct {
 	headerBlockByMethod map[string][]byte
 }
 
-func (h *requestHeaderCache) init(authority string, secure bool) {
+func (h *requestHeaderCache) init(authority, authToken string, secure bool) {
 	scheme := "http"
 	if secure {
 		scheme = "https"
@@ -29,6 +29,9 @@ func (h *requestHeaderCache) init(authority string, secure bool) {
 		{Name: ":method", Value: "POST"}, {Name: ":scheme", Value: scheme}, {Name: ":authority", Value: authority},
 		{Name: "te", Value: "trailers"}, {Name: "content-type", Value: "application/grpc"},
 		{Name: "user-agent", Value: "metastore-bench"},
+	}
+	if authToken != "" {
+		h.commonFields = append(h.commonFields, hpack.HeaderField{Name: "token", Value: authToken})
 	}
 	h.reset()
 }
