@@ -45,7 +45,8 @@ func ParseArchiverProgress(body []byte) (ArchiverProgress, error) {
 		return ArchiverProgress{}, fmt.Errorf("decode the archiver's status: %w", err)
 	}
 	if p.FailureReason != "" {
-		p.FailureReason, p.FailureMessage = sanitizeReason(p.FailureReason), truncateMessage(p.FailureMessage)
+		p.FailureReason = sanitizeReason(p.FailureReason)
+		p.FailureMessage = truncateMessage(p.FailureMessage)
 	}
 	return p, nil
 }
@@ -199,7 +200,8 @@ var transientStartupReasons = []string{
 // archiveHealth returns whether the change archive is up to date and, if it is not, the most likely cause.
 func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	const upToDate = "Changes are archived within 30 seconds"
-	p, h := w.Progress, w.WaitReason
+	p := w.Progress
+	h := w.WaitReason
 	current := p != nil && p.HasBaseSnapshot && w.Now.Sub(p.WindowEnd) <= maxArchiveLag
 	switch {
 	case current && h == nil:
@@ -240,13 +242,16 @@ func degradedHealth(h *WaitReason) ArchiveHealth {
 // every few seconds, so the recovery window is updated only once a minute to limit writes to the API server.
 func (p ArchiverProgress) ApplyToStatus(s v1alpha1.ChangesStatus, state ArchiveState) v1alpha1.ChangesStatus {
 	if !p.LastGapAt.IsZero() { // a newly started archiver reports no gaps until it has read the archive, so keep the gaps in the status
-		s.Gaps, s.LastGap = p.GapCount, truncateToSecond(p.LastGapAt)
+		s.Gaps = p.GapCount
+		s.LastGap = truncateToSecond(p.LastGapAt)
 	}
 	recent := state != ArchiveDegraded && s.From != nil && s.Until != nil && p.WindowEnd.Sub(s.Until.Time).Abs() < statusUpdateInterval
 	if p.WindowEnd.IsZero() || recent {
 		return s
 	}
-	s.From, s.Until, s.Revision = nil, truncateToSecond(p.WindowEnd), p.ArchivedRevision
+	s.From = nil
+	s.Until = truncateToSecond(p.WindowEnd)
+	s.Revision = p.ArchivedRevision
 	if !p.WindowStart.IsZero() { // round up, so that the reported time is restorable
 		s.From = truncateToSecond(p.WindowStart.Add(time.Second - 1))
 	}

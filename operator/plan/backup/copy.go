@@ -26,7 +26,9 @@ func (w *State) isArtifactShared() bool { return w.Original != nil && w.Original
 // planCopy returns the next step for an unfinished copy. A copy stands for the original's artifact and never takes a
 // backup. If the original was captured while it was running, a Job verifies whatever it has stored.
 func planCopy(w *State) Decision {
-	switch o, j := w.Original, w.BackupJob; {
+	o := w.Original
+	j := w.BackupJob
+	switch {
 	case o.Unknown:
 		return failedDecision(v1alpha1.ReasonBackupRecreated,
 			"This backup was recreated without a valid record of its artifact, and takes no new data; find the artifact with "+
@@ -40,7 +42,8 @@ func planCopy(w *State) Decision {
 	case j == nil:
 		d := planJobStart(w)
 		if d.Action == StartBackupJob {
-			d.Action, d.Message = StartVerifyJob, "Verifying the artifact, because this backup was recreated from an unfinished one"
+			d.Action = StartVerifyJob
+			d.Message = "Verifying the artifact, because this backup was recreated from an unfinished one"
 		}
 		return d
 	case j.Result == nil:

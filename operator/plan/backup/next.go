@@ -60,11 +60,10 @@ func planJobStart(w *State) Decision {
 // which is treated as success. It is not a success if the artifact predates this MetaStoreBackup and its path
 // is not unique: older operator versions used the same path for all backups with the same name.
 func planRunningJob(w *State) Decision {
-	j, r := w.BackupJob, w.BackupJob.Result
+	j := w.BackupJob
+	r := w.BackupJob.Result
 	switch {
-	case r != nil && r.Reason == v1alpha1.ReasonCommandAlreadyExists && r.Manifest != nil &&
-		(w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
-		r != nil && r.Succeeded && r.Manifest != nil:
+	case w.jobStoredArtifact(r):
 		// Older servers may take the snapshot from a lagging follower, which misses recent writes.
 		if r.Manifest.RaftIndex < w.AppliedIndexAtStart {
 			return failedDecision(v1alpha1.ReasonBackupBehind,
@@ -95,6 +94,19 @@ func planRunningJob(w *State) Decision {
 	return w.runningJobDecision()
 }
 
+// jobStoredArtifact reports whether the result of the backup Job, which may be nil, shows that this attempt or an
+// earlier one stored the artifact.
+func (w *State) jobStoredArtifact(r *JobResult) bool {
+	if r == nil || r.Manifest == nil {
+		return false
+	}
+	if r.Succeeded {
+		return true
+	}
+	isOwnArtifact := w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)
+	return r.Reason == v1alpha1.ReasonCommandAlreadyExists && isOwnArtifact
+}
+
 // runningJobDecision returns a decision that waits for the running backup Job and describes its progress.
 func (w *State) runningJobDecision() Decision {
 	d := Decision{
@@ -103,10 +115,13 @@ func (w *State) runningJobDecision() Decision {
 	}
 	switch j := w.BackupJob; {
 	case j.PodProblem != "":
-		d.Reason, d.Message, d.EmitWarningEvent = j.PodProblemReason, j.PodProblem, true
+		d.Reason = j.PodProblemReason
+		d.Message = j.PodProblem
+		d.EmitWarningEvent = true
 	case j.Result != nil:
-		d.Reason, d.Message, d.EmitWarningEvent =
-			v1alpha1.ReasonBackupRetrying, fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
+		d.Reason = v1alpha1.ReasonBackupRetrying
+		d.Message = fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message)
+		d.EmitWarningEvent = true
 	}
 	return d
 }
@@ -145,7 +160,9 @@ func failedDecision(reason, format string, args ...any) Decision {
 // planFinishedBackupCleanup cleans up after a backup has finished. The Job of a failed backup is kept so that its
 // logs can be read, unless the Job would keep retrying.
 func planFinishedBackupCleanup(w *State) Decision {
-	if j := w.BackupJob; j != nil && !j.Terminating && (w.Outcome == OutcomeComplete || !j.finished()) {
+	j := w.BackupJob
+	keepForLogs := w.Outcome != OutcomeComplete && j.finished()
+	if j != nil && !j.Terminating && !keepForLogs {
 		return Decision{Action: RemoveBackupJob, Reason: string(w.Outcome), Message: "Deleting the backup Job, which is no longer needed"}
 	}
 	switch {
@@ -192,10 +209,12 @@ func (w *State) ttlExpiresAt() time.Time {
 // only if another complete backup of the same cluster or keyspace remains (always the case when retention
 // deletes a backup), or if this backup's TTL has expired.
 func planDeletion(w *State) Decision {
-	switch j := w.BackupJob; {
+	j := w.BackupJob
+	jobSucceeded := j != nil && j.Result != nil && j.Result.Succeeded
+	switch {
 	case !w.HasFinalizer:
 		return Decision{Reason: v1alpha1.ReasonBackupDeleting, Message: "The backup is being deleted"}
-	case w.Outcome != OutcomeComplete && j != nil && (j.Result == nil || !j.Result.Succeeded):
+	case w.Outcome != OutcomeComplete && j != nil && !jobSucceeded:
 		return w.stopBackupJob()
 	case w.Outcome != OutcomeComplete && j == nil && !w.MayHavePartialOutput:
 		return Decision{
@@ -257,8 +276,11 @@ func (w *State) stopBackupJob() Decision {
 }
 
 func (w *State) checkDeleteJob() Decision {
-	switch j := w.ArtifactDeleteJob; {
-	case j.Result != nil && (j.Result.Succeeded || j.Result.Reason == v1alpha1.ReasonCommandNotFound), j.Complete:
+	j := w.ArtifactDeleteJob
+	deleted := j.Result != nil && j.Result.Succeeded
+	notFound := j.Result != nil && j.Result.Reason == v1alpha1.ReasonCommandNotFound
+	switch {
+	case deleted || notFound || j.Complete:
 		return Decision{Action: RemoveFinalizer, Reason: v1alpha1.ReasonBackupArtifactDeleted, Message: "Deleted the artifact"}
 	case j.Failed || j.Result.isPermanentFailure() || !w.withinDeletionTimeout():
 		why := j.PodProblem

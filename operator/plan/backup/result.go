@@ -95,7 +95,8 @@ func ParseJobResult(message string) (*JobResult, error) {
 		r.Reason = ""
 	}
 	if w.Manifest != nil { // only Jobs that delete a backup report no manifest
-		r.Manifest, r.BackupCreatedAt = w.Manifest.toAPIManifest(), w.Manifest.CreatedAt
+		r.Manifest = w.Manifest.toAPIManifest()
+		r.BackupCreatedAt = w.Manifest.CreatedAt
 	}
 	if u := w.RecoveryPoint; u != nil {
 		r.RecoveryPoint = &v1alpha1.Moment{
@@ -122,7 +123,9 @@ func clampToInt64(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
 // sanitizeReason strips all but letters from a reason, so that it is valid in a condition.
 func sanitizeReason(reason string) string {
 	out := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
+		isLower := r >= 'a' && r <= 'z'
+		isUpper := r >= 'A' && r <= 'Z'
+		if isLower || isUpper {
 			return r
 		}
 		return -1

@@ -134,14 +134,19 @@ func NextForSchedule(w ScheduleState) ScheduleDecision {
 		if name := w.backupNameAt(due); !w.hasBackup(name) {
 			if d = w.planBackupCreation(d, name, v1alpha1.ReasonScheduled,
 				fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
-				d.ScheduledAt, d.LastScheduledAt = due, due
+				d.ScheduledAt = due
+				d.LastScheduledAt = due
 			}
 			return d
 		}
 		d.LastScheduledAt = due
 	}
 	if m, why := w.nextBackupToPrune(); m != nil {
-		d.Action, d.BackupName, d.BackupUID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Retention", why
+		d.Action = RemoveBackup
+		d.BackupName = m.Name
+		d.BackupUID = m.UID
+		d.Reason = "Retention"
+		d.Message = why
 		return d
 	}
 	return w.planBackupAfterArchiveGap(d)
@@ -233,22 +238,30 @@ func (w *ScheduleState) planBackupCreation(d ScheduleDecision, name, reason, why
 		switch {
 		case !m.isRunning():
 		case w.ReplaceRunningBackup:
-			d.Action, d.BackupName, d.BackupUID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced",
-				fmt.Sprintf("%s; replacing backup %s, which is still running", why, m.Name)
+			d.Action = RemoveBackup
+			d.BackupName = m.Name
+			d.BackupUID = m.UID
+			d.Reason = "Replaced"
+			d.Message = fmt.Sprintf("%s; replacing backup %s, which is still running", why, m.Name)
 			return d
 		default:
-			d.Reason, d.Message = "Forbidden", fmt.Sprintf("%s; waiting for backup %s to finish", why, m.Name)
+			d.Reason = "Forbidden"
+			d.Message = fmt.Sprintf("%s; waiting for backup %s to finish", why, m.Name)
 			return d
 		}
 	}
-	d.Action, d.BackupName, d.Reason, d.Message = CreateBackup, name, reason, why
+	d.Action = CreateBackup
+	d.BackupName = name
+	d.Reason = reason
+	d.Message = why
 	return d
 }
 
 // nextBackupToPrune returns the oldest backup that retention does not keep, and the reason. It returns nil if
 // there is none.
 func (w *ScheduleState) nextBackupToPrune() (*ScheduledBackup, string) {
-	complete, failedBackups := w.backupsNotInFuture(OutcomeComplete), w.backupsNotInFuture(OutcomeFailed)
+	complete := w.backupsNotInFuture(OutcomeComplete)
+	failedBackups := w.backupsNotInFuture(OutcomeFailed)
 	if len(failedBackups) > maxFailedBackups {
 		return &failedBackups[len(failedBackups)-1],
 			fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", maxFailedBackups)
@@ -299,7 +312,8 @@ const maxClusterIDsInRetention = 4
 // The newest backup for each recent cluster ID is always kept. If a cluster was lost and recreated under the
 // same name, that backup is the only copy of the lost cluster's data.
 func (w *ScheduleState) retainedBackupNames(complete []ScheduledBackup) map[string]bool {
-	r, keep := w.Retention, map[string]bool{}
+	r := w.Retention
+	keep := map[string]bool{}
 	last := newestPerCluster(complete)
 	for _, m := range last[:min(len(last), maxClusterIDsInRetention)] {
 		keep[m.Name] = true
@@ -357,7 +371,8 @@ func CheckFreshness(w ScheduleState) Freshness {
 	}
 	complete := w.backupsNotInFuture(OutcomeComplete)
 	due := w.Cron.LatestTimeBetween(w.CreatedAt, w.Now)
-	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && (len(complete) == 0 || complete[0].timestampForRetention().Before(due)) {
+	dueBackupMissing := len(complete) == 0 || complete[0].timestampForRetention().Before(due)
+	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && dueBackupMissing {
 		// The latest scheduled backup still has time to finish, so check the previous one.
 		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second))
 	}

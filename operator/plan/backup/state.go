@@ -129,7 +129,12 @@ type JobState struct {
 	PodProblem, PodProblemReason string
 }
 
-func (j *JobState) finished() bool { return j != nil && (j.Complete || j.Failed) }
+func (j *JobState) finished() bool {
+	if j == nil {
+		return false
+	}
+	return j.Complete || j.Failed
+}
 
 // Action is a step that the controller takes for a backup. Each is a single idempotent API call. The values
 // appear in events and logs.

@@ -166,10 +166,13 @@ func (m Member) usedBytesNearQuota() bool { return m.DBSizeInUseBytes >= m.Quota
 // restarts, the same member is retried for up to DefragmentTimeout before the next member is tried.
 func (w *State) defragmentNextMember(full []Member) *Decision {
 	o := w.CurrentOperation
-	if (o.Type == opReclaimSpace || o.Type == opGrowStorage) && o.Reason == v1alpha1.ReasonNoSpace {
+	isSpaceOperation := o.Type == opReclaimSpace || o.Type == opGrowStorage
+	if isSpaceOperation && o.Reason == v1alpha1.ReasonNoSpace {
 		return nil // earlier reconciles have already compacted and defragmented, without freeing enough space
 	}
-	pending, started := w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonDefragPending), w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonDefragmenting)
+	pending := w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonDefragPending)
+	started := w.isInNoSpaceRecoveryPhase(v1alpha1.ReasonDefragmenting)
+	inProgress := pending || started
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
 	if pending {
 		until = o.StartedAt.Add(w.Limits.DefragmentTimeout)
@@ -185,7 +188,7 @@ func (w *State) defragmentNextMember(full []Member) *Decision {
 			return d
 		case started && isCurrent:
 			return waitDecision(opReclaimSpace, m.Ordinal, until, v1alpha1.ReasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
-		case !pending && !started || m.Ordinal > o.MemberOrdinal:
+		case !inProgress || m.Ordinal > o.MemberOrdinal:
 			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, w.Limits.DefragmentTimeout,
 				v1alpha1.ReasonDefragPending, message, m.Ordinal, m.DBSizeBytes)
 		}

@@ -20,7 +20,8 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	if loss == "" {
 		return d
 	}
-	limit, yields := time.Duration(0), runLaterStages
+	limit := time.Duration(0)
+	yields := runLaterStages
 	if _, anyUnhealthy := w.firstUnhealthyMember(-1); anyUnhealthy {
 		limit = w.Limits.MemberStartTimeout // allow time for the unhealthy member to recover, which may make the step safe
 	}
@@ -69,7 +70,8 @@ func (w *State) checkDataLoss(s Step) string {
 		return ""
 	}
 	voters, others, confirmed := 0, 0, 0
-	needsDurableCopy, hasDurableCopy := false, false
+	needsDurableCopy := false
+	hasDurableCopy := false
 	for _, m := range w.Members {
 		if m.IsLearner {
 			continue
@@ -81,7 +83,9 @@ func (w *State) checkDataLoss(s Step) string {
 			p := w.PodsByOrdinal[m.Ordinal]
 			// The member cannot restart anyway, because a new pod cannot mount its deleted PVC.
 			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating
-			needsDurableCopy = needsDurableCopy || !stoppedForExpansion && dataFailureReason(p, w.VolumesByOrdinal[m.Ordinal]) == ""
+			if !stoppedForExpansion && dataFailureReason(p, w.VolumesByOrdinal[m.Ordinal]) == "" {
+				needsDurableCopy = true
+			}
 			continue
 		}
 		others++
@@ -96,7 +100,8 @@ func (w *State) checkDataLoss(s Step) string {
 				"data is not needed, delete the PVC manually", ordinal, v.ClusterID)
 		}
 	}
-	if confirmed >= quorumSize(voters) && (hasDurableCopy || !needsDurableCopy) {
+	lacksDurableCopy := needsDurableCopy && !hasDurableCopy
+	if confirmed >= quorumSize(voters) && !lacksDurableCopy {
 		return ""
 	}
 	return w.explainDataLoss(s, affected[0], confirmed, others)
@@ -123,7 +128,8 @@ func (w *State) ordinalsLosingData(s Step) []int {
 func (w *State) pvcDeleted(ordinal int) bool {
 	v, hasVolume := w.VolumesByOrdinal[ordinal]
 	p, hasPod := w.PodsByOrdinal[ordinal]
-	return v.Terminating || !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.MissingPVCGracePeriod))
+	pvcMissing := !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.MissingPVCGracePeriod))
+	return v.Terminating || pvcMissing
 }
 
 // isDataDisposable reports whether the data at ordinal may be deleted: the volume is empty, or the user has
@@ -144,7 +150,8 @@ func (w *State) isDataDisposable(ordinal int) bool {
 func (w *State) voterHasData(m Member) bool {
 	v := w.VolumesByOrdinal[m.Ordinal]
 	for _, a := range w.Alarms {
-		if a.Type == v1alpha1.AlarmCorrupt && (a.MemberID == m.ID || a.MemberID == 0) {
+		affectsMember := a.MemberID == m.ID || a.MemberID == 0
+		if a.Type == v1alpha1.AlarmCorrupt && affectsMember {
 			return false
 		}
 	}
@@ -202,6 +209,9 @@ func (w *State) DiscardResponsesFromOtherClusters() {
 		recorded = recorded || v.ClusterID != 0
 	}
 	if recorded {
-		w.ClusterIDMismatchDetected, w.MembershipKnown, w.Members, w.Alarms = true, false, nil, nil
+		w.ClusterIDMismatchDetected = true
+		w.MembershipKnown = false
+		w.Members = nil
+		w.Alarms = nil
 	}
 }

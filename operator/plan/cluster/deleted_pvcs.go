@@ -22,6 +22,9 @@ func planDeletedPVCReplacement(w *State) *Decision {
 func (w *State) volumeReplacementReason(m Member) string {
 	v, ok := w.VolumesByOrdinal[m.Ordinal]
 	op := w.CurrentOperation
+	replacingMember := op.Type == opReplaceMember && op.MemberOrdinal == m.Ordinal
+	isVolumeReason := op.Reason == v1alpha1.ReasonStorageClassDiffers || op.Reason == v1alpha1.ReasonVolumeDeleted
+	oldVolumeGone := !ok || v.MemberID == 0
 	switch {
 	case m.IsLearner || m.Ordinal < 0:
 		return ""
@@ -29,8 +32,7 @@ func (w *State) volumeReplacementReason(m Member) string {
 		return v1alpha1.ReasonStorageClassDiffers
 	case w.pvcDeleted(m.Ordinal):
 		return v1alpha1.ReasonVolumeDeleted
-	case op.Type == opReplaceMember && op.MemberOrdinal == m.Ordinal && !m.Responsive && (!ok || v.MemberID == 0) &&
-		(op.Reason == v1alpha1.ReasonStorageClassDiffers || op.Reason == v1alpha1.ReasonVolumeDeleted):
+	case replacingMember && isVolumeReason && !m.Responsive && oldVolumeGone:
 		return op.Reason
 	}
 	return ""

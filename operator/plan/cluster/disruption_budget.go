@@ -63,7 +63,9 @@ func (w *State) nonVoterOrdinals() []int {
 		end = max(end, ordinal+1)
 	}
 	for ordinal := range end + 1 {
-		if m, ok := w.memberAt(ordinal); m.IsLearner || !ok && ordinal < end {
+		m, ok := w.memberAt(ordinal)
+		vacant := !ok && ordinal < end
+		if m.IsLearner || vacant {
 			out = append(out, ordinal)
 		}
 	}

@@ -27,7 +27,10 @@ type KeyspaceBackups struct {
 // keyspaces have taken their final backups. If the keyspaces could not be listed, an existing finalizer
 // (hasFinalizer) is kept.
 func (k *KeyspaceBackups) needsFinalizer(hasFinalizer bool) bool {
-	return len(k.DeletingKeyspaces)+len(k.LiveKeyspaces) > 0 || k.ListError != "" && hasFinalizer
+	if len(k.DeletingKeyspaces)+len(k.LiveKeyspaces) > 0 {
+		return true
+	}
+	return k.ListError != "" && hasFinalizer
 }
 
 // awaitKeyspaceBackups delays the deletion of a cluster while its keyspaces take their final backups, and

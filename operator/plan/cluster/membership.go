@@ -47,11 +47,12 @@ func (w *State) addLearnerStep(ordinal int) Step {
 func (w *State) deletePVCAndPod(ordinal int) *Decision {
 	v, hasVolume := w.VolumesByOrdinal[ordinal]
 	p, hasPod := w.PodsByOrdinal[ordinal]
+	nodeLost := p.NodeUnreachable || p.NodeDeleted
 	switch {
 	case hasVolume && !v.Terminating:
 		return stepDecision(opReplaceMember, ordinal, newStep(DeletePVC, ordinal), v1alpha1.ReasonMemberRemoved,
 			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
-	case hasPod && p.Terminating && (p.NodeUnreachable || p.NodeDeleted):
+	case hasPod && p.Terminating && nodeLost:
 		return stepDecision(opReplaceMember, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost,
 			"force-deleting pod %d: its member was removed, and it cannot terminate because its node is unreachable", ordinal)
 	case hasVolume && hasPod && !p.Terminating:
@@ -82,12 +83,13 @@ func planMemberIDRecording(w *State) *Decision {
 	for _, m := range w.Members {
 		v, ok := w.VolumesByOrdinal[m.Ordinal]
 		same := v.MemberID == m.ID && v.ClusterID == w.ClusterID
-		if !ok || !m.Responsive || v.Terminating ||
-			same && v.UsesPeerTLS == m.UsesPeerTLS && !v.ClusterTokenDiffers && !v.RestoreHistoryIncomplete {
+		upToDate := same && v.UsesPeerTLS == m.UsesPeerTLS && !v.ClusterTokenDiffers && !v.RestoreHistoryIncomplete
+		if !ok || !m.Responsive || v.Terminating || upToDate {
 			continue
 		}
 		s := newStep(RecordMemberIDOnPVC, m.Ordinal)
-		s.MemberID, s.UsePeerTLS = m.ID, m.UsesPeerTLS
+		s.MemberID = m.ID
+		s.UsePeerTLS = m.UsesPeerTLS
 		if same && v.UsesPeerTLS != m.UsesPeerTLS {
 			return stepDecision(opRollingUpdate, m.Ordinal, s, v1alpha1.ReasonPeerURLChanged,
 				"recording the new peer URL of member %d on its PVC", m.Ordinal)
@@ -167,7 +169,8 @@ func (w *State) planLearnerStep(m Member) *Decision {
 // quorum check is needed, because a learner has no vote. A learner that has never started is not removed from
 // the cluster; it only gets a new volume, because the unusable data was left by a previous member.
 func (w *State) replaceLearner(op v1alpha1.OperationType, m Member, reason string) *Decision {
-	p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
+	p := w.PodsByOrdinal[m.Ordinal]
+	v := w.VolumesByOrdinal[m.Ordinal]
 	if w.Spec.Repair.ManualOnly {
 		return w.waitWithTimeout(op, m.Ordinal, 0, reason, "%s; %s", describeMemberFailure(m.Ordinal, reason), w.manualRepairAdvice(m))
 	}

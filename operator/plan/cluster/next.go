@@ -55,8 +55,13 @@ const (
 )
 
 func (v *stageResult) allowsLaterStagesAt(now time.Time) bool {
-	return v.IsWaiting() &&
-		(v.laterStagePolicy == runLaterStages || v.laterStagePolicy == runLaterStagesAfterDeadline && v.IsWaitOverdue(now))
+	if !v.IsWaiting() {
+		return false
+	}
+	if v.laterStagePolicy == runLaterStagesAfterDeadline {
+		return v.IsWaitOverdue(now)
+	}
+	return v.laterStagePolicy == runLaterStages
 }
 
 type planningStage func(w *State, blocked *[]SpecProblem) *stageResult

@@ -17,8 +17,11 @@ import (
 func planPodFinalizerRemoval(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		p := w.PodsByOrdinal[ordinal]
+		if !p.HasExpansionFinalizer {
+			continue
+		}
 		switch {
-		case !p.HasExpansionFinalizer || !w.Deleting && w.podHoldsLastDataCopy(ordinal):
+		case !w.Deleting && w.podHoldsLastDataCopy(ordinal):
 		case w.Deleting || p.PendingRestartReason != RestartForOfflineExpansion:
 			return stepDecision(opGrowStorage, ordinal, newStep(RemovePodFinalizer, ordinal),
 				v1alpha1.ReasonReleasingPod, "releasing the pod of member %d so that it can use its volume again", ordinal)

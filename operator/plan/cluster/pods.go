@@ -90,7 +90,10 @@ func quorumSize(n int) int { return n/2 + 1 }
 
 // isPodOutdated reports whether a pod must be recreated from the current template.
 func (w *State) isPodOutdated(p Pod) bool {
-	return p.PendingRestartReason != "" || w.StatefulSet.UpdateRevision != "" && p.ControllerRevision != w.StatefulSet.UpdateRevision
+	if p.PendingRestartReason != "" {
+		return true
+	}
+	return w.StatefulSet.UpdateRevision != "" && p.ControllerRevision != w.StatefulSet.UpdateRevision
 }
 
 // planPodsOnDeletedNodes force-deletes pods whose Node object no longer exists, because no kubelet is left to
@@ -152,7 +155,8 @@ func planBrokenPodReplacement(w *State) *Decision {
 		if m, ok := w.memberAt(ordinal); ok && m.Responsive {
 			continue
 		}
-		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsivePodGracePeriod)) || w.shouldKeepOldPod(p) {
+		inGracePeriod := p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsivePodGracePeriod))
+		if inGracePeriod || w.shouldKeepOldPod(p) {
 			continue
 		}
 		return stepDecision(opRollingUpdate, ordinal, w.deletePodStep(ordinal), v1alpha1.ReasonBrokenRevision,

@@ -28,7 +28,8 @@ func awaitQuorum(w *State) *Decision {
 	if !w.Bootstrapped {
 		return w.awaitFirstMember()
 	}
-	ready, ordinals := 0, sortedOrdinals(w.PodsByOrdinal)
+	ready := 0
+	ordinals := sortedOrdinals(w.PodsByOrdinal)
 	for _, ordinal := range ordinals {
 		p := w.PodsByOrdinal[ordinal]
 		if d := dataFailureReason(p, w.VolumesByOrdinal[ordinal]); d != "" && w.StatefulSet.Replicas == 1 {

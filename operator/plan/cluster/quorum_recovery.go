@@ -131,7 +131,9 @@ func bestRecoveryCandidate(all []RecoveryCandidate) (best RecoveryCandidate, beh
 		better := cmp.Or(-cmp.Compare(min(len(b), 1), min(len(behind), 1)),
 			c.lastLogPosition(1).compare(best.lastLogPosition(1)), cmp.Compare(c.CommitIndex, best.CommitIndex)) > 0
 		if !ok || better {
-			best, behind, ok = c, b, true
+			best = c
+			behind = b
+			ok = true
 		}
 	}
 	return best, behind, ok
@@ -189,7 +191,9 @@ func membersWithoutPerGroupLogInfo(all []RecoveryCandidate) (unreported []int) {
 // them, so forcing a new cluster could cause a split brain.
 func (w *State) beginQuorumRecovery() *Decision {
 	all := RecoveryCandidates(*w)
-	members, responsive, lost := len(all), countResponsiveMembers(all), countLostMembers(all)
+	members := len(all)
+	responsive := countResponsiveMembers(all)
+	lost := countLostMembers(all)
 	switch {
 	case responsive >= quorumSize(members), !w.QuorumRecoveryApproved && !w.DataLost():
 		return nil
@@ -214,7 +218,8 @@ func (w *State) beginQuorumRecovery() *Decision {
 	}
 	// Even with automatic quorum recovery enabled, require the user's approval unless one surviving member is
 	// known to have the newest writes of every Raft group.
-	if !w.QuorumRecoveryApproved && (!w.Spec.Repair.AutoRecoverQuorum || len(behind)+len(unreported) > 0) {
+	needsApproval := !w.Spec.Repair.AutoRecoverQuorum || len(behind)+len(unreported) > 0
+	if needsApproval && !w.QuorumRecoveryApproved {
 		return w.waitWithTimeout(opAwaitQuorum, -1, 0, v1alpha1.ReasonQuorumLost,
 			"quorum is permanently lost because %d of %d members have lost their data; %s; to force a new cluster from it, set the "+
 				"cluster's annotation %s to %s, or restore a backup",
@@ -313,8 +318,9 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 	ordinals := sortedOrdinals(w.PodsByOrdinal)
 	for _, ordinal := range ordinals {
 		p := w.PodsByOrdinal[ordinal]
+		stuckTerminating := p.Terminating && p.NodeUnreachable
 		switch {
-		case p.NodeDeleted || p.Terminating && p.NodeUnreachable:
+		case p.NodeDeleted || stuckTerminating:
 			return stepDecision(op, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost,
 				"force-deleting pod %d because its node is lost", ordinal)
 		case !p.Terminating && w.StatefulSet == nil:

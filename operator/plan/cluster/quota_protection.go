@@ -30,7 +30,11 @@ func (w *State) planProtectedQuota(hasAlarm bool) *Decision {
 		if d, pending := w.pendingQuotaIncrease(); pending {
 			return d
 		}
-		if hasAlarm && m.usedBytesNearQuota() || w.Quota.GrowsWithVolume && w.nextAutoGrowBytes() > 0 && w.Spec.QuotaScalesWithVolume {
+		if hasAlarm && m.usedBytesNearQuota() {
+			return w.planQuotaIncrease(m)
+		}
+		canAutoGrow := w.Quota.GrowsWithVolume && w.nextAutoGrowBytes() > 0 && w.Spec.QuotaScalesWithVolume
+		if canAutoGrow {
 			return w.planQuotaIncrease(m)
 		}
 	}

@@ -62,7 +62,8 @@ func describeMemberFailure(ordinal int, reason string) string {
 // back.
 func planVoterReplacement(w *State) *Decision {
 	for _, m := range w.Members {
-		p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
+		p := w.PodsByOrdinal[m.Ordinal]
+		v := w.VolumesByOrdinal[m.Ordinal]
 		if m.Ordinal < 0 || m.IsLearner || m.Responsive || p.Ready {
 			continue
 		}
@@ -88,7 +89,8 @@ func planVoterReplacement(w *State) *Decision {
 
 // replaceVoter removes a voter if it has been failing for long enough.
 func (w *State) replaceVoter(m Member, reason string) *Decision {
-	p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
+	p := w.PodsByOrdinal[m.Ordinal]
+	v := w.VolumesByOrdinal[m.Ordinal]
 	cause := describeMemberFailure(m.Ordinal, reason)
 	if other, ok := w.joiningLearner(); ok {
 		return w.waitWithTimeout(opReplaceMember, m.Ordinal, w.Limits.LearnerJoinTimeout, reason,

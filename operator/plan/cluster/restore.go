@@ -38,7 +38,10 @@ const firstMemberOrdinal = 0
 // isRestoredMemberStartingOrServing reports whether a restore is in progress and has finished writing the
 // first member's volume. That member is then the cluster's only member.
 func (w *State) isRestoredMemberStartingOrServing() bool {
-	return w.ActiveRestore != nil && (w.ActiveRestore.Phase == RestoreStarting || w.ActiveRestore.Phase == RestoreServing)
+	if w.ActiveRestore == nil {
+		return false
+	}
+	return w.ActiveRestore.Phase == RestoreStarting || w.ActiveRestore.Phase == RestoreServing
 }
 
 // isDataBrokenDuringRestore reports whether a restore is in progress and the data of the member at ordinal is
@@ -101,7 +104,8 @@ func planRestore(w *State) *Decision {
 	}
 	s := newStep(MarkRestoreServing, firstMemberOrdinal)
 	if m, ok := w.memberAt(firstMemberOrdinal); ok {
-		s.MemberID, s.UsePeerTLS = m.ID, m.UsesPeerTLS
+		s.MemberID = m.ID
+		s.UsePeerTLS = m.UsesPeerTLS
 	}
 	return stepDecision(opRestore, firstMemberOrdinal, s, v1alpha1.ReasonRestoredMemberServing,
 		"the restored member %d is serving at revision %d", firstMemberOrdinal, w.HighestRevision)

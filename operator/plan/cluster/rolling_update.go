@@ -114,7 +114,8 @@ func (w *State) awaitQuorumWithoutMember(m Member) *Decision {
 		return nil
 	}
 	all, healthy := w.countVoters(m.Ordinal)
-	if healthy >= quorumSize(all) || all <= 2 && healthy == all-1 {
+	smallClusterHealthy := all <= 2 && healthy == all-1
+	if healthy >= quorumSize(all) || smallClusterHealthy {
 		return nil
 	}
 	return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonRestartRisksQuorum,

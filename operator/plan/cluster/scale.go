@@ -38,9 +38,11 @@ func (w *State) scaleOut(ordinal int) *Decision {
 }
 
 func (w *State) scaleIn(highest Member) *Decision {
-	if m, ok := w.firstUnhealthyMember(highest.Ordinal); ok && (w.survivesScaleDown(m) || !w.canRemoveMember(highest)) {
-		return w.waitWithTimeout(opScaleIn, m.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonMemberUnhealthy,
-			"scale-down is paused because member %d %s", m.Ordinal, w.unhealthyReason(m))
+	if m, ok := w.firstUnhealthyMember(highest.Ordinal); ok {
+		if w.survivesScaleDown(m) || !w.canRemoveMember(highest) {
+			return w.waitWithTimeout(opScaleIn, m.Ordinal, w.Limits.MemberStartTimeout, v1alpha1.ReasonMemberUnhealthy,
+				"scale-down is paused because member %d %s", m.Ordinal, w.unhealthyReason(m))
+		}
 	}
 	if highest.IsLeader {
 		if d := w.transferLeadership(opScaleIn, highest); d != nil {

@@ -12,7 +12,7 @@ func planStorageClassChange(w *State, blocked *[]SpecProblem) *stageResult {
 		if v, ok := w.VolumesByOrdinal[m.Ordinal]; !ok || !v.StorageClassDiffers || v.Terminating || m.IsLearner {
 			continue
 		}
-		if next == nil || next.IsLeader && !m.IsLeader || next.IsLeader == m.IsLeader && m.Ordinal > next.Ordinal {
+		if next == nil || migratesBefore(m, next) {
 			next = m
 		}
 	}
@@ -29,6 +29,14 @@ func planStorageClassChange(w *State, blocked *[]SpecProblem) *stageResult {
 	return &stageResult{Decision: *stepDecision(opReplaceMember, next.Ordinal, newStep(DeletePVC, next.Ordinal),
 		v1alpha1.ReasonStorageClassDiffers,
 		"replacing member %d because the storage class of its volume differs from the spec", next.Ordinal)}
+}
+
+// migratesBefore orders members for a storage class change: by descending ordinal, and the leader last.
+func migratesBefore(a, b *Member) bool {
+	if a.IsLeader != b.IsLeader {
+		return b.IsLeader
+	}
+	return a.Ordinal > b.Ordinal
 }
 
 // planUnboundPVCDeletion deletes PVCs that have the wrong storage class and were never bound. They hold no

@@ -54,7 +54,8 @@ func tlsModeOrDisabled(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 // becomes Permissive once the certificates are ready, and changes to the desired mode once no pod or peer URL
 // needs the old mode (oldModeUnused).
 func nextTLSMode(from, desired v1alpha1.TLSMode, certsReady, oldModeUnused bool) v1alpha1.TLSMode {
-	from, desired = tlsModeOrDisabled(from), tlsModeOrDisabled(desired)
+	from = tlsModeOrDisabled(from)
+	desired = tlsModeOrDisabled(desired)
 	switch {
 	case from == desired:
 		return from
@@ -173,13 +174,15 @@ func planPeerURLSchemeChange(w *State) *Decision {
 			"member %d has had no leader since its peer URL was changed; check its log for TLS handshake errors; "+
 				"the other members keep their URLs", leaderless.Ordinal)
 	}
-	if last := w.CurrentOperation; last.Type == opRollingUpdate && (last.Reason == v1alpha1.ReasonPeerURLDiffers ||
-		last.Reason == v1alpha1.ReasonPeerURLChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLChangeInterval)) {
+	last := w.CurrentOperation
+	changedURL := last.Reason == v1alpha1.ReasonPeerURLDiffers || last.Reason == v1alpha1.ReasonPeerURLChanged
+	if last.Type == opRollingUpdate && changedURL && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLChangeInterval)) {
 		return waitDecision(opRollingUpdate, last.MemberOrdinal, last.StartedAt.Add(w.Limits.PeerURLChangeInterval),
 			last.Reason, "verifying the new peer URL of member %d", last.MemberOrdinal)
 	}
 	s := newStep(UpdatePeerURL, next.Ordinal)
-	s.MemberID, s.UsePeerTLS = next.ID, tls
+	s.MemberID = next.ID
+	s.UsePeerTLS = tls
 	scheme := map[bool]string{true: "https", false: "http"}[tls]
 	return stepDecision(opRollingUpdate, next.Ordinal, s, v1alpha1.ReasonPeerURLDiffers,
 		"all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
@@ -199,11 +202,14 @@ func planPeerURLCorrection(w *State) *Decision {
 // since its URL was changed. Either may be nil.
 func (w *State) nextPeerURLToChange(tls bool) (next, leaderless *Member) {
 	for _, m := range w.Members {
+		unstartedLearner := m.IsLearner && !m.HasStarted
+		needsChange := m.UsesPeerTLS != tls || m.PeerURLMismatch
+		isLowest := next == nil || m.Ordinal < next.Ordinal
 		switch {
-		case m.Ordinal < 0 || m.IsLearner && !m.HasStarted:
+		case m.Ordinal < 0 || unstartedLearner:
 		case m.UsesPeerTLS == tls && m.HasNoLeader:
 			leaderless = &m
-		case (m.UsesPeerTLS != tls || m.PeerURLMismatch) && (next == nil || m.Ordinal < next.Ordinal):
+		case needsChange && isLowest:
 			next = &m
 		}
 	}
@@ -223,10 +229,10 @@ func reportCertificateProblems(w *State, blocked *[]SpecProblem) *stageResult {
 
 // awaitCertificates prevents a new cluster from starting until the certificates for its TLS modes exist.
 func (w *State) awaitCertificates() *Decision {
-	missing := tlsModeOrDisabled(w.TLS.DesiredModes.Client) != v1alpha1.TLSDisabled && !w.TLS.ClientCertReady ||
-		tlsModeOrDisabled(w.TLS.DesiredModes.Peer) != v1alpha1.TLSDisabled && !w.TLS.PeerCertReady
+	clientCertMissing := tlsModeOrDisabled(w.TLS.DesiredModes.Client) != v1alpha1.TLSDisabled && !w.TLS.ClientCertReady
+	peerCertMissing := tlsModeOrDisabled(w.TLS.DesiredModes.Peer) != v1alpha1.TLSDisabled && !w.TLS.PeerCertReady
 	switch {
-	case !missing:
+	case !clientCertMissing && !peerCertMissing:
 		return nil
 	case !w.TLS.CertIssuanceDeadline.IsZero():
 		return waitDecision(opReconcileObjects, -1, w.TLS.CertIssuanceDeadline, v1alpha1.ReasonCertificatesMissing,

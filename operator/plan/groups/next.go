@@ -125,7 +125,8 @@ func (w *State) changedSinceMeasurement() bool { return !w.GroupsChangedAt.Befor
 // lowest.
 func (w *State) planKeyspaceMove(all []groupWithWriteRate) (d Decision, ok bool) {
 	idlest, busiest := all[0], all[len(all)-1]
-	gap, average := busiest.writesPerSecond-idlest.writesPerSecond, 0.0
+	gap := busiest.writesPerSecond - idlest.writesPerSecond
+	average := 0.0
 	for _, g := range all {
 		average += g.writesPerSecond / float64(len(all))
 	}

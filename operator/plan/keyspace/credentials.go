@@ -108,21 +108,24 @@ func (a Credentials) HoldsTrustedCAKey(trusted []byte, now time.Time) bool {
 func (a Credentials) RenewIfNeeded(
 	keyspace, endpoint string, serverCAs, trusted []byte, l pki.Lifetimes, now time.Time,
 ) (Credentials, error) {
-	a.Endpoint, a.ServerCAs = endpoint, serverCAs
+	a.Endpoint = endpoint
+	a.ServerCAs = serverCAs
 	if len(serverCAs) == 0 {
 		return Credentials{Endpoint: endpoint}, nil
 	}
 	var err error
 	switch {
 	case !isValidSigningCA(a.SigningCA, now):
-		a.TrustedCAs, a.NextSigningCA = nil, pki.KeyPair{}
+		a.TrustedCAs = nil
+		a.NextSigningCA = pki.KeyPair{}
 		a.SigningCA, err = pki.NewCA(keyspace, l.CA, now)
 	case !isValidSigningCA(a.NextSigningCA, now) && pki.NeedsRenewal(a.SigningCA.Cert, now):
 		a.NextSigningCA, err = pki.NewCA(keyspace, l.CA, now)
 	case !isValidSigningCA(a.NextSigningCA, now):
 		a.NextSigningCA = pki.KeyPair{}
 	case pki.IsSignedBy(a.NextSigningCA.Cert, trusted):
-		a.SigningCA, a.NextSigningCA = a.NextSigningCA, pki.KeyPair{}
+		a.SigningCA = a.NextSigningCA
+		a.NextSigningCA = pki.KeyPair{}
 	}
 	if err != nil {
 		return a, fmt.Errorf("create the keyspace's CA: %w", err)

@@ -41,12 +41,13 @@ func (l Limits) CapSettings(requested member.KeyspaceSettings) (effective member
 		{"requestsPerSecond", &effective.RequestsPerSecond, l.MaxRequestsPerSecond, defaultRequestsPerSecond, formatInt},
 		{"watchers", &effective.MaxWatchers, l.MaxWatchers, defaultMaxWatchers, formatInt},
 	} {
+		defaultMayExceedMaximum := limit.defaultValue == 0 || limit.defaultValue > limit.maximum
 		switch {
 		case limit.maximum == 0:
 		case *limit.value > limit.maximum:
 			all = append(all, fmt.Sprintf("%s %s instead of %s", limit.name, limit.text(limit.maximum), limit.text(*limit.value)))
 			*limit.value = limit.maximum
-		case *limit.value == 0 && (limit.defaultValue == 0 || limit.defaultValue > limit.maximum):
+		case *limit.value == 0 && defaultMayExceedMaximum:
 			*limit.value = limit.maximum
 		}
 	}

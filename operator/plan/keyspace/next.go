@@ -8,6 +8,7 @@ import (
 
 // Next returns the next step for a MetaStoreKeyspace.
 func Next(w State) Decision {
+	secretPending := w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionReason != nil
 	switch {
 	case w.Deleting:
 		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(planDeletion(&w))
@@ -20,7 +21,7 @@ func Next(w State) Decision {
 		return w.removeSecretFinalizerBeforeKeyspaceFinalizer(Decision{Action: RemoveFinalizer,
 			Reason: v1alpha1.ReasonKeyspaceDataRetained, Message: "Removing the finalizer, so that the data is kept " +
 				"when the MetaStoreKeyspace is deleted"})
-	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionReason != nil):
+	case w.PendingLimitsUpdate != nil && secretPending:
 		// Apply new limits even if the Secret cannot be written, so that a tenant cannot evade them.
 		return Decision{
 			Action: UpdateLimits, Reason: v1alpha1.ReasonKeyspaceLimitsDiffer,

@@ -114,7 +114,8 @@ func (w *State) IsEmptinessUnknown() bool {
 // expectsEmptyKeyspace reports whether the keyspace should still be empty, because the restore in
 // spec.bootstrap is pending and cannot have written to it yet.
 func (w *State) expectsEmptyKeyspace() bool {
-	return w.RestorePendingReason != nil && w.ObservedKeyspace != nil && (!w.PreviouslyCreated || !w.BootstrapRestoreRunning)
+	restoreMayHaveWritten := w.PreviouslyCreated && w.BootstrapRestoreRunning
+	return w.RestorePendingReason != nil && w.ObservedKeyspace != nil && !restoreMayHaveWritten
 }
 
 // WaitReason explains why the reconciliation of a keyspace has to wait, as a condition reason and message.

@@ -56,11 +56,13 @@ func Tag(salt string, s member.ReplicaSource, discardDataAtRevision int64) strin
 
 // Next returns the next step.
 func Next(w State) Decision {
-	spec, r := w.Spec, w.Observed
+	spec := w.Spec
+	r := w.Observed
 	if spec == nil {
 		spec = &v1alpha1.ReplicaSpec{}
 	}
-	isPromotionPending, isOwn := r.PromotionRequested || r.PromotionError != "", strings.HasPrefix(r.Tag, tagPrefix)
+	isPromotionPending := r.PromotionRequested || r.PromotionError != ""
+	isOwn := strings.HasPrefix(r.Tag, tagPrefix)
 	// Discard the data only once, and not again when a Secret changes.
 	discard := spec.DiscardDataAtRevision
 	if isOwn && strings.HasSuffix(r.Tag, fmt.Sprint("/", discard)) {
@@ -107,8 +109,13 @@ func Next(w State) Decision {
 // The members only compare discardDataAtRevision with the revision, which a manifest from before the promotion can
 // match: an idle keyspace has the same revision after each of its promotions.
 func DemotionProblem(spec *v1alpha1.ReplicaSpec, r member.Replica) string {
-	if spec == nil || spec.Promote != "" || r.Phase != v1alpha1.ReplicaPromoted || r.Fenced ||
-		spec.Demote == r.PromotionID && spec.DiscardDataAtRevision != 0 {
+	wantsReplica := spec != nil && spec.Promote == ""
+	isPrimary := r.Phase == v1alpha1.ReplicaPromoted && !r.Fenced
+	if !wantsReplica || !isPrimary {
+		return ""
+	}
+	demotionConfirmed := spec.Demote == r.PromotionID && spec.DiscardDataAtRevision != 0
+	if demotionConfirmed {
 		return ""
 	}
 	return fmt.Sprintf("spec.replicaOf asks for a replica, but this store was promoted and accepts writes; "+

@@ -277,17 +277,19 @@ func (w *State) awaitRestoredMemberServing() Decision {
 	switch late := d.IsWaitOverdue(w.Now); {
 	case !late:
 	case w.ProgressMarker.MemberHasServedClients && w.Cluster.PasswordRejected:
-		d.Reason, d.Message = v1alpha1.ReasonRestorePasswordUnknown,
-			"The restored member is serving, but rejects the operator's credentials: its users "+
-				"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
-				"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.restoreDeletionHint()
+		d.Reason = v1alpha1.ReasonRestorePasswordUnknown
+		d.Message = "The restored member is serving, but rejects the operator's credentials: its users " +
+			"and passwords come from the backup; put the root password from the time of the backup into the " +
+			"Secret of spec.auth.rootCredentialsSecretRef, and change the password afterwards; " +
+			w.restoreDeletionHint()
 	case w.ProgressMarker.MemberHasServedClients:
-		d.Reason, d.Message = v1alpha1.ReasonRestoreNotConfirmed,
-			fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s",
-				w.Cluster.ReadyMessage, w.restoreDeletionHint())
+		d.Reason = v1alpha1.ReasonRestoreNotConfirmed
+		d.Message = fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s",
+			w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	case w.Cluster.FirstMemberStartedAt.IsZero():
-		d.Reason, d.Message = v1alpha1.ReasonRestorePodMissing,
-			fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
+		d.Reason = v1alpha1.ReasonRestorePodMissing
+		d.Message = fmt.Sprintf("The restored member has no pod that can start: %s; %s",
+			w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	default:
 		return w.startRollback(step, Failure{
 			v1alpha1.ReasonRestoreNotServing,
@@ -336,7 +338,8 @@ func (w *State) startRollback(step v1alpha1.RestoreStepName, why Failure) Decisi
 		next = "deleting the volume unless clients have written to it"
 	}
 	d := newDecision(WriteProgressMarker, step, why.Reason, "%s; %s", why.Message, next)
-	d.MarkerPhase, d.RollbackCause = plan.RestoreStopping, &why
+	d.MarkerPhase = plan.RestoreStopping
+	d.RollbackCause = &why
 	// In these phases no member has run on the restored data, so no client can have written to it.
 	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped
 	return d
@@ -392,7 +395,9 @@ func (w *State) planNewClusterRollback() Decision {
 		return *d
 	case d == nil && checked.Failure == nil && checked.SuccessMessage == "":
 		out := newDecision(WriteProgressMarker, step, w.ProgressMarker.RollbackCause.Reason, "No client has written to the volume")
-		out.MarkerPhase, out.RollbackCause, out.NoClientWrites = w.ProgressMarker.Phase, w.ProgressMarker.RollbackCause, true
+		out.MarkerPhase = w.ProgressMarker.Phase
+		out.RollbackCause = w.ProgressMarker.RollbackCause
+		out.NoClientWrites = true
 		return out
 	}
 	message := w.ProgressMarker.RollbackCause.Message +
@@ -460,14 +465,16 @@ func (w *State) planRestoreDeletion() Decision {
 //   - The cluster is new and its first member should be starting but has no pod. An earlier pod may have
 //     served clients while the operator was down.
 func (w *State) keepsRestoredDataOnDeletion() bool {
-	c, isNew := w.Cluster, w.Mode == v1alpha1.RestoreNewCluster
+	c := w.Cluster
+	isNew := w.Mode == v1alpha1.RestoreNewCluster
 	switch {
 	case w.ProgressMarker == nil, w.ProgressMarker.RollbackCause != nil:
 		return false
 	case w.ProgressMarker.MemberHasServedClients, w.ProgressMarker.Phase == plan.RestoreServing, c != nil && c.FirstMemberHasServedClients:
 		return isNew || c == nil
 	}
-	return isNew && w.ProgressMarker.Phase == plan.RestoreStarting && (c == nil || c.FirstMemberStartedAt.IsZero())
+	hasNoPod := c == nil || c.FirstMemberStartedAt.IsZero()
+	return isNew && w.ProgressMarker.Phase == plan.RestoreStarting && hasNoPod
 }
 
 // runJob returns the state of the Job of kind t, and the decision to create it or to wait for it. The
