@@ -45,6 +45,7 @@ func DefaultRequeueIntervals() RequeueIntervals {
 // longer than the defaults, because there may be thousands of keyspaces to poll.
 func KeyspaceRequeueIntervals() RequeueIntervals {
 	p := DefaultRequeueIntervals()
-	p.WaitingPollInterval, p.IdlePollInterval = 15*time.Second, 5*time.Minute
+	p.WaitingPollInterval = 15 * time.Second
+	p.IdlePollInterval = 5 * time.Minute
 	return p
 }

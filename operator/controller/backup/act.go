@@ -32,7 +32,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup
 	}
 	err := r.executeAction(ctx, o, d.Action)
 	if d.Action == backup.StartArtifactDeleteJob && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		d.EmitWarningEvent, d.Reason = true, v1alpha1.ReasonBackupArtifactLeft
+		d.EmitWarningEvent = true
+		d.Reason = v1alpha1.ReasonBackupArtifactLeft
 		d.Message = "Keeping the artifact, because the namespace is being deleted and no Job can be created in it"
 		err = r.executeAction(ctx, o, backup.RemoveFinalizer)
 	}
@@ -48,7 +49,9 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup
 		message = fmt.Sprintf("%s (%s)", d.Message, o.backup.Status.Location)
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
-	if bookkeeping := d.Action == backup.AddFinalizer || d.Action == backup.RemoveBackupJob && o.plannerState.Outcome != ""; !bookkeeping {
+	removesFinishedJob := d.Action == backup.RemoveBackupJob && o.plannerState.Outcome != ""
+	bookkeeping := d.Action == backup.AddFinalizer || removesFinishedJob
+	if !bookkeeping {
 		r.EventRecorder.Eventf(o.backup, nil, eventType(d.EmitWarningEvent), d.Reason, string(d.Action), "%s", message)
 	}
 	return nil
@@ -93,7 +96,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 
 // newBackupJob builds the Job that takes the backup, or that verifies the artifact if the backup is a copy.
 func (r *Reconciler) newBackupJob(o *observedBackup, deadlineSeconds int64) *batchv1.Job {
-	b, architectures := o.backup, resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures)
+	b := o.backup
+	architectures := resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures)
 	if o.origin != nil {
 		return resources.NewBackupVerificationJob(b, o.cluster, o.jobImage, r.UIDPolicy, architectures, deadlineSeconds)
 	}
@@ -111,10 +115,13 @@ func (r *Reconciler) newBackupJob(o *observedBackup, deadlineSeconds int64) *bat
 // although the Job is already deleted, and the backup would then run again.
 func (r *Reconciler) checkCachedBackupIsCurrent(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
 	latest, err := kube.GetOrNil(ctx, r.APIReader, b, b.Name, &v1alpha1.MetaStoreBackup{})
-	if err == nil && (latest == nil || latest.ResourceVersion != b.ResourceVersion) {
+	if err != nil {
+		return err
+	}
+	if latest == nil || latest.ResourceVersion != b.ResourceVersion {
 		return kube.ErrStaleObservation
 	}
-	return err
+	return nil
 }
 
 // annotationAppliedIndex is the annotation of a backup Job that records the highest Raft applied index of any

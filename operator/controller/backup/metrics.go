@@ -43,7 +43,8 @@ func recordOutcomeMetrics(b *v1alpha1.MetaStoreBackup, o backup.Outcome) {
 	if b.Spec.KeyspaceRef != nil {
 		return // keyspace backups have no metrics, because thousands of keyspaces would create too many time series
 	}
-	namespace, cluster := b.Namespace, b.Spec.ClusterRef.Name
+	namespace := b.Namespace
+	cluster := b.Spec.ClusterRef.Name
 	backupsTotal.WithLabelValues(namespace, cluster, string(o)).Inc()
 	if s := b.Status; o == backup.OutcomeComplete && s.StartedAt != nil && s.CompletedAt != nil {
 		backupDuration.WithLabelValues(namespace, cluster).Observe(s.CompletedAt.Sub(s.StartedAt.Time).Seconds())

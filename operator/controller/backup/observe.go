@@ -100,8 +100,10 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 // observeJobDependencies looks up the destination PVC, the Secrets and the member endpoints that the backup Job needs.
 func (r *Reconciler) observeJobDependencies(ctx context.Context, o *observedBackup) error {
 	found, err := r.newBackupPodQuery(o).ResolveInputs(ctx)
-	o.memberConnection, o.plannerState.WaitReason = found.MemberConnection, found.WaitReason
-	o.plannerState.DestinationPVCMissing, o.plannerState.DestinationPVCDeleted = found.PVCNeedsCreation, found.PVCDeleted
+	o.memberConnection = found.MemberConnection
+	o.plannerState.WaitReason = found.WaitReason
+	o.plannerState.DestinationPVCMissing = found.PVCNeedsCreation
+	o.plannerState.DestinationPVCDeleted = found.PVCDeleted
 	return err
 }
 
@@ -109,7 +111,8 @@ func (r *Reconciler) observeJobDependencies(ctx context.Context, o *observedBack
 // the artifact.
 func (r *Reconciler) observeDestinationPVC(ctx context.Context, o *observedBackup) error {
 	found, err := r.newBackupPodQuery(o).ResolveDestinationPVC(ctx)
-	o.plannerState.WaitReason, o.plannerState.DestinationPVCDeleted = found.WaitReason, found.PVCDeleted
+	o.plannerState.WaitReason = found.WaitReason
+	o.plannerState.DestinationPVCDeleted = found.PVCDeleted
 	return err
 }
 
@@ -132,8 +135,8 @@ func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup)
 	if m == nil {
 		return nil
 	}
-	o.plannerState.MayBelongToOtherCluster = !resources.HasUniqueArtifactPath(o.backup) &&
-		(o.cluster == nil || o.cluster.Status.ClusterID != m.ClusterID)
+	sameCluster := o.cluster != nil && o.cluster.Status.ClusterID == m.ClusterID
+	o.plannerState.MayBelongToOtherCluster = !resources.HasUniqueArtifactPath(o.backup) && !sameCluster
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.APIReader.List(ctx, list, client.InNamespace(o.backup.Namespace)); err != nil {
 		return fmt.Errorf("list backups: %w", err)
@@ -148,7 +151,10 @@ func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup)
 // mayBePruned reports whether b is a copy that is older than the backup with manifest m. Retention may have
 // deleted the artifact of such a copy after its original was captured.
 func mayBePruned(b *v1alpha1.MetaStoreBackup, m *v1alpha1.BackupManifest) bool {
-	return resources.OriginOfBackupCopy(b) != nil && (b.Status.Manifest == nil || b.Status.Manifest.CreatedAt.Before(&m.CreatedAt))
+	if resources.OriginOfBackupCopy(b) == nil {
+		return false
+	}
+	return b.Status.Manifest == nil || b.Status.Manifest.CreatedAt.Before(&m.CreatedAt)
 }
 
 // imageForJob returns the container image for the backup's next Job:
@@ -157,11 +163,14 @@ func mayBePruned(b *v1alpha1.MetaStoreBackup, m *v1alpha1.BackupManifest) bool {
 //     verify the backup's origin or completeness, it uses the default image, because older images may lack
 //     these checks.
 func (r *Reconciler) imageForJob(o *observedBackup) string {
-	switch {
-	case o.plannerState.Deleting && (o.plannerState.MayHavePartialOutput || !resources.HasUniqueArtifactPath(o.backup)):
-		return r.DefaultServerImage
-	case o.plannerState.Deleting && o.backup.Status.Image != "":
-		return o.backup.Status.Image
+	if o.plannerState.Deleting {
+		mustVerify := o.plannerState.MayHavePartialOutput || !resources.HasUniqueArtifactPath(o.backup)
+		if mustVerify {
+			return r.DefaultServerImage
+		}
+		if o.backup.Status.Image != "" {
+			return o.backup.Status.Image
+		}
 	}
 	return resources.BackupImage(o.cluster, r.DefaultServerImage)
 }

@@ -20,7 +20,8 @@ import (
 // owner's own namespace and Kubernetes cluster it does, because two objects cannot have one name there. Anywhere else
 // the owner may still exist, and only the user can tell.
 func (r *Reconciler) recordOrigin(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
-	origin, outcome := resources.OriginOfBackupCopy(b), kube.BackupOutcome(b)
+	origin := resources.OriginOfBackupCopy(b)
+	outcome := kube.BackupOutcome(b)
 	isCopy := origin != nil
 	if !isCopy && b.DeletionTimestamp != nil {
 		return nil
@@ -35,13 +36,21 @@ func (r *Reconciler) recordOrigin(ctx context.Context, b *v1alpha1.MetaStoreBack
 			Name: b.Name, UID: b.UID, Namespace: b.Namespace, Home: home, Owner: b.UID,
 			Artifact: resources.BackupArtifactPath(b), CreatedAt: b.CreationTimestamp.DeepCopy(),
 		}
-	case origin.UID != "" && (home != "" && origin.Home == home || b.Annotations[v1alpha1.AnnotationAdoptArtifact] == "true"):
-		origin.Home, origin.Owner = home, b.UID
+	case origin.UID != "":
+		sameHome := home != "" && origin.Home == home
+		if sameHome || b.Annotations[v1alpha1.AnnotationAdoptArtifact] == "true" {
+			origin.Home = home
+			origin.Owner = b.UID
+		}
 	}
+	completeWithKnownOrigin := outcome == backup.OutcomeComplete && origin.UID != ""
 	// The failure of a copy says nothing about the original, so the next copy looks for the artifact again.
-	if outcome == backup.OutcomeComplete && origin.UID != "" || outcome == backup.OutcomeFailed && !isCopy {
-		origin.Outcome, origin.Reason = string(outcome), meta.FindStatusCondition(b.Status.Conditions, string(outcome)).Reason
-		origin.CompletedAt, origin.Manifest = b.Status.CompletedAt.DeepCopy(), b.Status.Manifest.DeepCopy()
+	originalFailed := outcome == backup.OutcomeFailed && !isCopy
+	if completeWithKnownOrigin || originalFailed {
+		origin.Outcome = string(outcome)
+		origin.Reason = meta.FindStatusCondition(b.Status.Conditions, string(outcome)).Reason
+		origin.CompletedAt = b.Status.CompletedAt.DeepCopy()
+		origin.Manifest = b.Status.Manifest.DeepCopy()
 	}
 	if isCopy && outcome == "" {
 		if err := kube.DeleteCopiedJob(ctx, r.Client, r.APIReader, b, resources.BackupJobName(b.Name)); err != nil {

@@ -30,7 +30,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedBackup, d back
 	}
 	if d.Outcome != "" {
 		now := metav1.NewTime(o.plannerState.Now.Truncate(time.Second))
-		s.CompletedAt, s.Manifest = &now, d.Manifest
+		s.CompletedAt = &now
+		s.Manifest = d.Manifest
 		if o.origin != nil { // a copy must not make the cluster's last backup look recent
 			s.CompletedAt = cmp.Or(o.origin.CompletedAt, o.origin.CreatedAt, &now)
 		}
@@ -61,7 +62,8 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
-		reason, message = v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
+		reason = v1alpha1.ReasonActionFailed
+		message = fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
 	switch {
 	case o.plannerState.Outcome != "":
@@ -96,8 +98,7 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 func (r *Reconciler) reportStatusChange(o *observedBackup, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	if d.Action == backup.NoAction && after != nil && (before == nil || before.Reason != after.Reason) &&
-		after.Reason != v1alpha1.ReasonBackupRunning {
+	if d.Action == backup.NoAction && kube.HasNewReason(before, after) && after.Reason != v1alpha1.ReasonBackupRunning {
 		r.EventRecorder.Eventf(updated, nil, eventType(d.EmitWarningEvent), after.Reason, "Backup", "%s", after.Message)
 	}
 	if d.Outcome != "" && o.origin == nil {

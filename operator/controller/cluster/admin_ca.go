@@ -11,15 +11,19 @@ import "metastore.io/metastore/operator/resources"
 // keyspaces. That is the case if client TLS is in use and keyspaces are or were enabled: the CA is kept after
 // spec.keyspaces is removed.
 func (o *observedCluster) needsAdminCA() bool {
-	return o.portUsesTLS(resources.RoleClient) && (o.cluster.Spec.Keyspaces != nil || len(keyspaceDomainsInConfigMap(o.configMap)) > 0)
+	if !o.portUsesTLS(resources.RoleClient) {
+		return false
+	}
+	return o.cluster.Spec.Keyspaces != nil || len(keyspaceDomainsInConfigMap(o.configMap)) > 0
 }
 
 // adminCAMounted reports whether the members' TLS Secret contains the CA for keyspace administrators, so that
 // members can be configured to use it. It also returns true if the pod template already uses that CA, so that
 // a damaged Secret does not change the template and restart the members.
 func (o *observedCluster) adminCAMounted() bool {
-	return !o.tls.mountedCertsByRole[resources.RoleAdmin].IsEmpty() ||
-		o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
+	inSecret := !o.tls.mountedCertsByRole[resources.RoleAdmin].IsEmpty()
+	inPodTemplate := o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
+	return inSecret || inPodTemplate
 }
 
 // adminCAEnforced reports whether every member pod is configured with the admin CA, and so lets only

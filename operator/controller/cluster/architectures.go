@@ -30,9 +30,13 @@ func (r *Reconciler) desiredArchitectures(o *observedCluster) []string {
 	// recreated on retained volumes, and when it switches to a new image while spec.image is unset. The flag
 	// does not describe custom images. Without the flag, a recreated cluster has no constraint, because its
 	// volumes may be bound to nodes of any architecture.
-	isNew := o.statefulSet == nil && o.currentImage() == ""
-	if len(r.ImageArchitectures) > 0 &&
-		(isNew || o.cluster.Spec.Image == "" && o.isSwitchingToImage(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o)))) {
+	if len(r.ImageArchitectures) == 0 {
+		return o.currentArchitectures()
+	}
+	if isNew := o.statefulSet == nil && o.currentImage() == ""; isNew {
+		return r.ImageArchitectures
+	}
+	if o.cluster.Spec.Image == "" && o.isSwitchingToImage(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))) {
 		return r.ImageArchitectures
 	}
 	return o.currentArchitectures()

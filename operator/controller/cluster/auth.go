@@ -50,7 +50,8 @@ func (a *authState) pendingRootPassword() string {
 // observeAuth reads the Secrets that hold the root password. It makes no API calls for a cluster that has
 // never had authentication enabled.
 func (r *Reconciler) observeAuth(ctx context.Context, o *observedCluster) error {
-	c, a := o.cluster, &o.auth
+	c := o.cluster
+	a := &o.auth
 	if c.Spec.Auth == nil && c.Status.Auth == nil {
 		return nil
 	}
@@ -100,21 +101,26 @@ func (o *observedCluster) memberCredentials() (member.Credentials, error) {
 // copy is out of date. It must be called after the members have been queried, because it depends on which
 // password they accept.
 func (r *Reconciler) syncRootPasswordSecret(o *observedCluster) {
-	a, members := &o.auth, o.memberResponses.Auth
+	a := &o.auth
+	members := o.memberResponses.Auth
 	if a.secretNameConflict {
 		return
 	}
-	stored, next := a.storedRootPassword(), a.pendingRootPassword()
+	stored := a.storedRootPassword()
+	next := a.pendingRootPassword()
 	switch desired := a.desiredPassword; {
 	case o.cluster.Spec.Auth == nil:
 		if members.IsKnown && !members.Enabled {
-			stored, next = "", ""
+			stored = ""
+			next = ""
 		}
 	case desired == "":
 	case members.AcceptedRootPassword == desired, members.IsKnown && !members.Enabled, stored == "":
-		stored, next = desired, ""
+		stored = desired
+		next = ""
 	case members.AcceptedRootPassword != "":
-		stored, next = members.AcceptedRootPassword, desired
+		stored = members.AcceptedRootPassword
+		next = desired
 	}
 	if stored == a.storedRootPassword() && next == a.pendingRootPassword() {
 		return
@@ -131,7 +137,8 @@ func (r *Reconciler) syncRootPasswordSecret(o *observedCluster) {
 
 // toPlannerAuth converts the observed authentication state to the planner's input.
 func (o *observedCluster) toPlannerAuth() plan.AuthState {
-	a, members := &o.auth, o.memberResponses.Auth
+	a := &o.auth
+	members := o.memberResponses.Auth
 	out := plan.AuthState{
 		EnabledInSpec: o.cluster.Spec.Auth != nil, PasswordAvailable: a.desiredPassword != "" && !a.secretNameConflict,
 		EnabledByOperator: a.storedRootPassword() != "",
@@ -141,7 +148,8 @@ func (o *observedCluster) toPlannerAuth() plan.AuthState {
 		ProblemReason:    v1alpha1.ReasonCredentialsMissing, ProblemMessage: a.problemMessage,
 	}
 	if members.Enabled && !out.PasswordAccepted {
-		out.ProblemReason, out.ProblemMessage = v1alpha1.ReasonCredentialsRefused, o.authFailureMessage()
+		out.ProblemReason = v1alpha1.ReasonCredentialsRefused
+		out.ProblemMessage = o.authFailureMessage()
 	}
 	return out
 }
@@ -162,7 +170,8 @@ func (o *observedCluster) authFailureMessage() string {
 
 // authStatus returns status.auth, or nil if authentication is neither enabled nor requested.
 func (o *observedCluster) authStatus() *v1alpha1.AuthStatus {
-	members, old := o.memberResponses.Auth, o.cluster.Status.Auth
+	members := o.memberResponses.Auth
+	old := o.cluster.Status.Auth
 	switch {
 	case members.IsKnown:
 		if o.cluster.Spec.Auth == nil && !members.Enabled && o.auth.storedRootPassword() == "" {

@@ -28,7 +28,8 @@ const (
 
 // observeBackups lists the cluster's backups and backup schedules.
 func (r *Reconciler) observeBackups(ctx context.Context, o *observedCluster) error {
-	backups, schedules := &v1alpha1.MetaStoreBackupList{}, &v1alpha1.MetaStoreBackupScheduleList{}
+	backups := &v1alpha1.MetaStoreBackupList{}
+	schedules := &v1alpha1.MetaStoreBackupScheduleList{}
 	// The namespace may hold thousands of keyspace backups, so the list is read from the cache without deep
 	// copies. Only the backups of this cluster are copied below.
 	if err := o.reader.List(ctx, backups, client.InNamespace(o.cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -53,7 +54,8 @@ func (r *Reconciler) observeBackups(ctx context.Context, o *observedCluster) err
 // fillBackupState adds to the planner's input the cluster's deletion policy, and the state of the backups
 // that must complete before the cluster is deleted or its image is updated.
 func (o *observedCluster) fillBackupState() {
-	c, w := o.cluster, &o.plannerState
+	c := o.cluster
+	w := &o.plannerState
 	w.HasFinalizer = controllerutil.ContainsFinalizer(c, v1alpha1.FinalizerBackup)
 	if !o.isDeletedWithOrphanPolicy() {
 		w.Spec.DeleteVolumesWithCluster = c.Spec.DeletionPolicy == v1alpha1.DeletionDelete
@@ -87,10 +89,12 @@ func (o *observedCluster) finalBackup() *plan.RequiredBackup {
 	newest := o.findBackup(name, backupPurposeDeletion)
 	for n := 2; n <= maxFinalBackupAttempts; n++ {
 		next := o.findBackup(fmt.Sprintf("%s-%d", name, n), backupPurposeDeletion)
-		needsAnother := !newest.HasAllWrites() &&
-			(n <= maxFinalBackupAttemptsWithoutDelay || !o.plannerState.Now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
+		retryAt := newest.CompletedAt.Add(finalBackupRetryDelay)
+		mayRetry := n <= maxFinalBackupAttemptsWithoutDelay || !o.plannerState.Now.Before(retryAt)
+		needsAnother := !newest.HasAllWrites() && mayRetry
 		if next.State != plan.BackupMissing || needsAnother {
-			newest, next.IsLastAttempt = next, n == maxFinalBackupAttempts
+			newest = next
+			next.IsLastAttempt = n == maxFinalBackupAttempts
 		}
 	}
 	return newest
@@ -109,7 +113,8 @@ func (r *Reconciler) checkBackupArtifacts(ctx context.Context, o *observedCluste
 			return err
 		}
 		if cause != "" {
-			required.State, required.StatusMessage = plan.BackupFailed, cause
+			required.State = plan.BackupFailed
+			required.StatusMessage = cause
 		}
 	}
 	return nil
@@ -119,9 +124,12 @@ func (r *Reconciler) checkBackupArtifacts(ctx context.Context, o *observedCluste
 // be created. It checks this only while the deletion of the cluster or of a PVC waits for a backup.
 func (r *Reconciler) fillNamespaceState(ctx context.Context, o *observedCluster) (err error) {
 	w := &o.plannerState
-	waiting := w.FinalBackup != nil || w.Deleting && len(w.KeyspaceBackups.DeletingKeyspaces)+len(w.KeyspaceBackups.LiveKeyspaces) > 0
+	awaitsKeyspaces := w.Deleting && len(w.KeyspaceBackups.DeletingKeyspaces)+len(w.KeyspaceBackups.LiveKeyspaces) > 0
+	waiting := w.FinalBackup != nil || awaitsKeyspaces
 	for _, v := range w.VolumesByOrdinal {
-		waiting = waiting || v.HasFinalizer && v.Terminating
+		if v.HasFinalizer && v.Terminating {
+			waiting = true
+		}
 	}
 	if !waiting {
 		return nil
@@ -144,7 +152,8 @@ func (o *observedCluster) findBackup(name, purpose string) *plan.RequiredBackup 
 		}
 		switch {
 		case b.DeletionTimestamp != nil:
-			out.State, out.StatusMessage = plan.BackupRunning, "it is being deleted and will be recreated"
+			out.State = plan.BackupRunning
+			out.StatusMessage = "it is being deleted and will be recreated"
 		case meta.IsStatusConditionTrue(all, v1alpha1.ConditionComplete):
 			out.State = plan.BackupComplete
 			if m := b.Status.Manifest; m != nil {
@@ -181,9 +190,11 @@ func (o *observedCluster) highestKnownRevision() int64 {
 // createBackup creates the backup that the planner requested. The backup has no owner, because it must
 // outlive the cluster.
 func (r *Reconciler) createBackup(ctx context.Context, o *observedCluster, name string) error {
-	purpose, settings := backupPurposeDeletion, o.cluster.Spec.DeletionBackup
+	purpose := backupPurposeDeletion
+	settings := o.cluster.Spec.DeletionBackup
 	if o.cluster.DeletionTimestamp == nil {
-		purpose, settings = backupPurposePreUpdate, o.cluster.Spec.Update.PreUpdateBackup
+		purpose = backupPurposePreUpdate
+		settings = o.cluster.Spec.Update.PreUpdateBackup
 	}
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
@@ -225,9 +236,13 @@ func (o *observedCluster) lastBackupStatus() *v1alpha1.LastBackupStatus {
 	}
 	for i := range o.backups {
 		b := &o.backups[i]
-		at, m := b.Status.CompletedAt, b.Status.Manifest
-		if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) || at == nil || m == nil ||
-			at.After(o.now) || last != nil && !last.CompletedAt.Before(at) {
+		at := b.Status.CompletedAt
+		m := b.Status.Manifest
+		complete := meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)
+		if !complete || at == nil || m == nil || at.After(o.now) {
+			continue
+		}
+		if last != nil && !last.CompletedAt.Before(at) {
 			continue
 		}
 		last = &v1alpha1.LastBackupStatus{
@@ -250,7 +265,8 @@ func (o *observedCluster) backupCurrentCondition() (c metav1.Condition, ok bool)
 		case hasResult && current.Status != metav1.ConditionTrue:
 			return current, true
 		case hasResult:
-			c, ok = current, true
+			c = current
+			ok = true
 		}
 	}
 	return c, ok

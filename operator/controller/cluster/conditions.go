@@ -19,7 +19,9 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&all, o.cluster, o.now, conditionType, c)
 	}
-	available, members, upToDate := o.availableCondition(), o.allMembersReadyCondition(), o.upToDateCondition()
+	available := o.availableCondition()
+	members := o.allMembersReadyCondition()
+	upToDate := o.upToDateCondition()
 	reason, message, stalled := o.stalledConditionReason(d, actErr)
 	set(v1alpha1.ConditionAvailable, available)
 	set(v1alpha1.ConditionAllMembersReady, members)
@@ -64,7 +66,9 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	if awaitsReplica {
 		ready = kube.FalseCondition(replication.Reason, replication.Message)
 		if !stalled {
-			reason, message, stalled = replication.Reason, replication.Message, replication.Stalled
+			reason = replication.Reason
+			message = replication.Message
+			stalled = replication.Stalled
 		}
 	}
 	if stalled && ready.Status == metav1.ConditionFalse {

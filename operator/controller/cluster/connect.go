@@ -44,7 +44,8 @@ func (o *observedCluster) lastKnownVoterURLs() []string {
 	var ready, all []string
 	for _, m := range o.cluster.Status.Members {
 		ordinal, ok := resources.ParsePodOrdinal(o.cluster.Name, m.Name)
-		if ok && o.podsByOrdinal[ordinal] != nil && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower) {
+		isVoter := m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower
+		if ok && o.podsByOrdinal[ordinal] != nil && isVoter {
 			url := o.clientURL(ordinal)
 			if all = append(all, url); m.Ready {
 				ready = append(ready, url)

@@ -94,7 +94,8 @@ func (o *observedCluster) isImageChanging() bool {
 // has been taken. This is needed when members have to start before they can be backed up, for example after
 // hibernation. It returns false if pods fail to start with the old image.
 func (o *observedCluster) mustKeepPreviousImage() bool {
-	w, u := &o.plannerState, o.cluster.Spec.Update
+	w := &o.plannerState
+	u := o.cluster.Spec.Update
 	switch {
 	case u == nil || u.PreUpdateBackup == nil:
 		return false

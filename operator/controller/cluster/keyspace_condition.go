@@ -19,8 +19,9 @@ func (r *Reconciler) keyspacesReadyCondition(o *observedCluster) (c metav1.Condi
 	if o.cluster.Spec.Keyspaces == nil {
 		return c, false
 	}
-	oldVersion, unusable, missingSANs := r.findVersionWithoutKeyspaceSupport(o),
-		resources.UnusableKeyspaceDomains(o.cluster, r.ClusterDomain), r.missingKeyspaceSANs(o)
+	oldVersion := r.findVersionWithoutKeyspaceSupport(o)
+	unusable := resources.UnusableKeyspaceDomains(o.cluster, r.ClusterDomain)
+	missingSANs := r.missingKeyspaceSANs(o)
 	switch {
 	case o.keyspaceDNS.problemMessage != "":
 		return kube.FalseCondition(v1alpha1.ReasonDNSNamesMissing, o.keyspaceDNS.problemMessage), true
@@ -78,7 +79,7 @@ func (o *observedCluster) missingSANAdvice() string {
 func (r *Reconciler) emitKeyspaceWarnings(o *observedCluster, updated *v1alpha1.MetaStoreCluster) {
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
-	if current == nil || previous != nil && previous.Reason == current.Reason {
+	if !kube.HasNewReason(previous, current) {
 		return
 	}
 	switch current.Reason {

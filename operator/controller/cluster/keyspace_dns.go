@@ -66,7 +66,8 @@ func (r *Reconciler) diffKeyspaceDNS(ctx context.Context, o *observedCluster, cl
 }
 
 func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedCluster) error {
-	k, name := &o.keyspaceDNS, resources.KeyspacesServiceName(o.cluster.Name)
+	k := &o.keyspaceDNS
+	name := resources.KeyspacesServiceName(o.cluster.Name)
 	enabled := o.cluster.Spec.Keyspaces != nil
 	service, err := kube.GetOrNil(ctx, r.Client, o.cluster, name, &corev1.Service{})
 	// Ask the API server too, because the cache holds only Services with the operator's labels and would hide
@@ -74,10 +75,12 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 	if service == nil && err == nil && enabled {
 		service, err = kube.GetOrNil(ctx, r.APIReader, o.cluster, name, &corev1.Service{})
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !enabled && (service == nil || !metav1.IsControlledBy(service, o.cluster)):
+	}
+	ownsService := service != nil && metav1.IsControlledBy(service, o.cluster)
+	switch {
+	case !enabled && !ownsService:
 		// The operator has no keyspace Service to delete. No EndpointSlices remain either, because they are
 		// always deleted before the Service.
 		return nil
@@ -107,7 +110,8 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 	k.resourceVersionBySliceName = map[string]string{}
 	live := map[string]*discoveryv1.EndpointSlice{}
 	for i := range existing {
-		live[existing[i].Name], k.resourceVersionBySliceName[existing[i].Name] = &existing[i], existing[i].ResourceVersion
+		live[existing[i].Name] = &existing[i]
+		k.resourceVersionBySliceName[existing[i].Name] = existing[i].ResourceVersion
 	}
 	for _, s := range desiredSlices {
 		r.queueDNSObjectForApply(o, "EndpointSlice/", kube.WithContentHashAnnotation(s), live[s.Name])
@@ -195,7 +199,8 @@ func (r *Reconciler) servedKeyspaceNames(ctx context.Context, o *observedCluster
 	}
 	var out []string
 	for _, k := range all {
-		if k.DeletionTimestamp == nil && admits(k.Namespace) || awaitsFinalBackup(k) {
+		active := k.DeletionTimestamp == nil && admits(k.Namespace)
+		if active || awaitsFinalBackup(k) {
 			out = append(out, resources.KeyspaceName(k.Namespace, k.Name))
 		}
 	}

@@ -55,8 +55,11 @@ func (r *Reconciler) pvcBoundToLostNode(ctx context.Context, c *corev1.Persisten
 // namesNodes reports whether a requirement selects individual nodes. Each CSI driver has its own topology key,
 // so an unknown key qualifies if its value is the name of the node that the volume was provisioned for.
 func namesNodes(e corev1.NodeSelectorRequirement, selectedNode string) bool {
+	if e.Operator != corev1.NodeSelectorOpIn {
+		return false
+	}
 	isSelectedNode := selectedNode != "" && slices.Equal(e.Values, []string{selectedNode})
-	return e.Operator == corev1.NodeSelectorOpIn && (isSelectedNode || slices.Contains(nodeTopologyKeys, e.Key))
+	return isSelectedNode || slices.Contains(nodeTopologyKeys, e.Key)
 }
 
 // nodesAreGone reports whether none of the nodes that a requirement names exists.

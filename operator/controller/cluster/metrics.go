@@ -88,7 +88,9 @@ func (o *observedCluster) recordStepMetrics(d plan.Decision, err error) {
 	if isTransientError(err) {
 		return
 	}
-	ns, name, failed := o.cluster.Namespace, o.cluster.Name, "false"
+	ns := o.cluster.Namespace
+	name := o.cluster.Name
+	failed := "false"
 	if err != nil {
 		failed = "true"
 	}
@@ -108,7 +110,8 @@ func (o *observedCluster) recordStepMetrics(d plan.Decision, err error) {
 func (o *observedCluster) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	o.setBackupMetrics(s)
 	o.setAvailabilityMetrics()
-	ns, name := o.cluster.Namespace, o.cluster.Name
+	ns := o.cluster.Namespace
+	name := o.cluster.Name
 	for _, t := range []string{
 		v1alpha1.ConditionStalled, v1alpha1.ConditionReconciling, v1alpha1.ConditionTLSReady,
 		v1alpha1.ConditionAuthReady, v1alpha1.ConditionBackupCurrent,
@@ -134,10 +137,12 @@ func (o *observedCluster) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 }
 
 func (o *observedCluster) setAvailabilityMetrics() {
-	w, available := &o.plannerState, o.availableCondition()
+	w := &o.plannerState
+	available := o.availableCondition()
 	// Also check that the StatefulSet is scaled to zero, because a paused cluster keeps running even if
 	// spec.hibernated is set.
-	isHibernated := w.Spec.Hibernated && (w.StatefulSet == nil || w.StatefulSet.Replicas == 0)
+	scaledToZero := w.StatefulSet == nil || w.StatefulSet.Replicas == 0
+	isHibernated := w.Spec.Hibernated && scaledToZero
 	stoppedOnPurpose := isHibernated || w.ActiveRestore != nil || w.Deleting
 	isLost := available.Reason == v1alpha1.ReasonQuorumLost || available.Reason == v1alpha1.ReasonDataLost
 	hibernatedGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(boolToGaugeValue(isHibernated))

@@ -48,7 +48,8 @@ func (r *Reconciler) diffNetworkPolicy(ctx context.Context, o *observedCluster) 
 				"access to peer port %d; recreate your policy under another name and delete this one", name, resources.PeerPort)
 		return
 	}
-	desired, contested := kube.WithContentHashAnnotation(r.newResourceBuilder(o).PeerNetworkPolicy()), len(o.applyConflictMessages)
+	desired := kube.WithContentHashAnnotation(r.newResourceBuilder(o).PeerNetworkPolicy())
+	contested := len(o.applyConflictMessages)
 	if r.needsApply(o, networkPolicyKey(o), desired, live) {
 		o.networkPolicy.policyToApply = desired
 	}

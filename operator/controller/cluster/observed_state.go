@@ -149,7 +149,8 @@ func violatesTopologySpread(scheduled *corev1.PodCondition) bool {
 // fillNodeState records whether the node of an unready or terminating pod is deleted or unreachable. If the
 // operator may not read Nodes because it is namespace-scoped, the node is assumed to be up.
 func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name string, f *plan.Pod) error {
-	if name == "" || f.Ready && !f.Terminating {
+	healthy := f.Ready && !f.Terminating
+	if name == "" || healthy {
 		return nil
 	}
 	node := &corev1.Node{}
@@ -260,15 +261,18 @@ func (o *observedCluster) toPlannerMembers() []plan.Member {
 		f := plan.Member{ID: plan.MemberID(m.ID), IsLearner: m.IsLearner, HasStarted: m.Name != ""}
 		f.Ordinal, f.UsesPeerTLS = o.memberOrdinalFromPeerURL(m)
 		if recorded := o.memberOrdinalFromPVC(m); recorded >= 0 {
-			f.PeerURLMismatch, f.Ordinal = recorded != f.Ordinal, recorded
+			f.PeerURLMismatch = recorded != f.Ordinal
+			f.Ordinal = recorded
 		}
 		if s, ok := o.reportedMemberStatus(f.Ordinal); ok && s.ID == m.ID && s.ClusterID == o.memberResponses.ClusterID {
 			f.Responsive = true
 			f.IsLeader = m.ID == leader
 			f.HasNoLeader = s.LeaderID == 0
 			f.LagEntries = committed - min(committed, s.AppliedIndex)
-			f.DBSizeBytes, f.DBSizeInUseBytes, f.QuotaBytes, f.HistoryCompacted =
-				s.DBSizeBytes, s.DBUsedBytes, s.QuotaBytes, s.IsFullyCompacted
+			f.DBSizeBytes = s.DBSizeBytes
+			f.DBSizeInUseBytes = s.DBUsedBytes
+			f.QuotaBytes = s.QuotaBytes
+			f.HistoryCompacted = s.IsFullyCompacted
 		}
 		out = append(out, f)
 	}
@@ -311,7 +315,8 @@ func (o *observedCluster) memberOrdinalFromPeerURL(m member.Member) (ordinal int
 func (o *observedCluster) leaderID() member.ID {
 	var best member.Status
 	for _, s := range o.memberResponses.StatusByEndpoint {
-		if s.RaftTerm > best.RaftTerm || s.RaftTerm == best.RaftTerm && s.LeaderID > best.LeaderID {
+		winsTie := s.RaftTerm == best.RaftTerm && s.LeaderID > best.LeaderID
+		if s.RaftTerm > best.RaftTerm || winsTie {
 			best = s
 		}
 	}

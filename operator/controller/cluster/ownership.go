@@ -18,7 +18,8 @@ import (
 // the object and later delete it with the cluster.
 func isManagedByOperator(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner := metav1.GetControllerOf(o); owner != nil {
-		return owner.UID == c.UID || owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
+		sameClusterName := owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
+		return owner.UID == c.UID || sameClusterName
 	}
 	return o.GetLabels()[kube.LabelManagedBy] == resources.FieldManager || kube.WasAppliedByOperator(o)
 }

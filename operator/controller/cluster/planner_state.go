@@ -64,7 +64,8 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 				return err
 			}
 		}
-		f.OwnedByCluster, f.HasFinalizer = pvcOwnedByCluster(pvc, c), memberpvc.HasBackupFinalizer(pvc)
+		f.OwnedByCluster = pvcOwnedByCluster(pvc, c)
+		f.HasFinalizer = memberpvc.HasBackupFinalizer(pvc)
 		f.MissingOperatorMetadata = len(resources.MissingArgoCDAnnotations(pvc.Annotations))+len(missingSelectorLabels(c, pvc)) > 0
 		w.VolumesByOrdinal[ordinal] = f
 	}
@@ -163,7 +164,8 @@ func (r *Reconciler) findObjectsToApply(ctx context.Context, o *observedCluster)
 			return err
 		}
 	}
-	o.podTemplateTLSModes, o.keyspaceDomains = plan.NextTLSModes(&o.plannerState), r.keyspaceDomains(ctx, o)
+	o.podTemplateTLSModes = plan.NextTLSModes(&o.plannerState)
+	o.keyspaceDomains = r.keyspaceDomains(ctx, o)
 	if o.statefulSet != nil {
 		o.plannerState.StatefulSet.DiffersFromSpec = o.specErr == nil &&
 			r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(statefulSetReplicas(o.statefulSet))), o.statefulSet)
@@ -173,7 +175,8 @@ func (r *Reconciler) findObjectsToApply(ctx context.Context, o *observedCluster)
 }
 
 func (r *Reconciler) compareDesiredAndLiveObjects(ctx context.Context, o *observedCluster) error {
-	b, name := r.newResourceBuilder(o), o.cluster.Name
+	b := r.newResourceBuilder(o)
+	name := o.cluster.Name
 	peers, err := fetchManagedObject(ctx, r, o, "Service", resources.PeerServiceName(name), &corev1.Service{})
 	if err != nil {
 		return err
@@ -192,7 +195,8 @@ func (r *Reconciler) compareDesiredAndLiveObjects(ctx context.Context, o *observ
 	}
 	r.diffNetworkPolicy(ctx, o)
 	r.diffKeyspaceDNS(ctx, o, clients)
-	o.plannerState.ObjectNamesToApply, o.plannerState.ObjectConflictMessages = o.objectNamesInApplyOrder, o.applyConflictMessages
+	o.plannerState.ObjectNamesToApply = o.objectNamesInApplyOrder
+	o.plannerState.ObjectConflictMessages = o.applyConflictMessages
 	return nil
 }
 

@@ -37,9 +37,11 @@ func pvcOwnedByCluster(pvc *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreC
 // owner reference, and then the cluster's orphan finalizer.
 func (o *observedCluster) isDeletedWithOrphanPolicy() bool {
 	c := o.cluster
-	return c.DeletionTimestamp != nil &&
-		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) ||
-			o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil)
+	if c.DeletionTimestamp == nil {
+		return false
+	}
+	statefulSetOrphaned := o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil
+	return slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || statefulSetOrphaned
 }
 
 // missingSelectorLabels returns the operator's selector labels that a member's PVC lacks. A PVC that the user

@@ -18,8 +18,12 @@ func (r *Reconciler) observeQuotaPressure(ctx context.Context, o *observedCluste
 	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
 		s, _ := o.reportedMemberStatus(ordinal)
 		p := quota.Pressure{UsedBytes: s.DBUsedBytes, QuotaBytes: s.QuotaBytes}
-		if p.IsNear() && (endpoint == "" || share(p) > share(fullest)) {
-			fullest, endpoint = p, o.clientURL(ordinal)
+		if !p.IsNear() {
+			continue
+		}
+		if endpoint == "" || share(p) > share(fullest) {
+			fullest = p
+			endpoint = o.clientURL(ordinal)
 		}
 	}
 	if endpoint == "" {

@@ -131,7 +131,8 @@ func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster
 	case groups.AddGroup:
 		r.addRaftGroup(ctx, o, g, next)
 	case groups.MoveKeyspace:
-		g.activeKeyspaceMove, g.keyspaceMoveStartedAt = &next, o.now
+		g.activeKeyspaceMove = &next
+		g.keyspaceMoveStartedAt = o.now
 		r.moveKeyspace(ctx, o, g)
 	case groups.NoAction:
 		if next.Reason != groups.ReasonLoadSettling {
@@ -142,7 +143,8 @@ func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster
 
 // measureRaftGroupLoad starts a load measurement, or completes it once loadMeasurementWindow has elapsed.
 func (r *Reconciler) measureRaftGroupLoad(ctx context.Context, o *observedCluster, g *raftGroupBalancer) error {
-	if g.latestLoad != nil && o.now.Before(g.latestLoad.MeasuredAt.Add(maxLoadMeasurementAge)) || g.activeKeyspaceMove != nil {
+	isFresh := g.latestLoad != nil && o.now.Before(g.latestLoad.MeasuredAt.Add(maxLoadMeasurementAge))
+	if isFresh || g.activeKeyspaceMove != nil {
 		return nil
 	}
 	g.latestLoad = nil
@@ -167,7 +169,8 @@ func (r *Reconciler) measureRaftGroupLoad(ctx context.Context, o *observedCluste
 			g.latestLoad.Keyspaces[i].MoveFailed = g.keyspacesWithFailedMove[g.latestLoad.Keyspaces[i].Name]
 		}
 	}
-	g.countersAtWindowStart, o.raftGroupsStatus.Count = &now, int32(len(work.Groups))
+	g.countersAtWindowStart = &now
+	o.raftGroupsStatus.Count = int32(len(work.Groups))
 	return nil
 }
 
@@ -215,12 +218,15 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *ra
 	if justStarted && g.keyspaceMoveAccepted {
 		err = errors.New("the members aborted the move; see the log of the leader of Raft group 1 for the cause")
 	}
-	g.countersAtWindowStart, g.activeKeyspaceMove, g.keyspaceMoveAccepted = nil, nil, false
+	g.countersAtWindowStart = nil
+	g.activeKeyspaceMove = nil
+	g.keyspaceMoveAccepted = false
 	if err != nil { // mark this keyspace as failed, so that a different one is moved after the next load measurement
 		if g.keyspacesWithFailedMove == nil {
 			g.keyspacesWithFailedMove = map[string]bool{}
 		}
-		g.latestLoad, g.keyspacesWithFailedMove[d.KeyspaceName] = nil, true
+		g.latestLoad = nil
+		g.keyspacesWithFailedMove[d.KeyspaceName] = true
 		r.recordRaftGroupChangeFailure(ctx, o, d, err)
 		return
 	}
@@ -237,7 +243,8 @@ func (r *Reconciler) recordRaftGroupChange(
 	ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision, message string,
 ) {
 	g.groupsChangedAt = o.now
-	o.raftGroupsStatus.LastChange, o.raftGroupsStatus.LastChangeTime = message, ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
+	o.raftGroupsStatus.LastChange = message
+	o.raftGroupsStatus.LastChangeTime = ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
 	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", message)
 }
@@ -252,11 +259,13 @@ func (r *Reconciler) recordRaftGroupChangeFailure(ctx context.Context, o *observ
 // not replace the result of the last load measurement with "measuring", nor one measurement error with
 // another.
 func (o *observedCluster) setRaftGroupsStatus(reason, message string) {
-	if reason == groups.ReasonMeasuringLoad && groups.IsNoChangeReason(o.raftGroupsStatus.Reason) ||
-		reason == reasonRaftGroupLoadUnknown && o.raftGroupsStatus.Reason == reason {
+	hidesResult := reason == groups.ReasonMeasuringLoad && groups.IsNoChangeReason(o.raftGroupsStatus.Reason)
+	repeatsError := reason == reasonRaftGroupLoadUnknown && o.raftGroupsStatus.Reason == reason
+	if hidesResult || repeatsError {
 		return
 	}
-	o.raftGroupsStatus.Reason, o.raftGroupsStatus.Message = reason, message
+	o.raftGroupsStatus.Reason = reason
+	o.raftGroupsStatus.Message = message
 }
 
 // freeBytesForKeyspaceMove returns the size of the largest keyspace that can be moved to another Raft group.

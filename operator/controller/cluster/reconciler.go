@@ -109,7 +109,8 @@ type Reconciler struct {
 // SetupWithManager registers the reconciler and its watches with mgr.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	r.EventRecorder = kube.NewTruncatingRecorder(r.EventRecorder)
-	policies, slices := &networkingv1.NetworkPolicy{}, &discoveryv1.EndpointSlice{}
+	policies := &networkingv1.NetworkPolicy{}
+	slices := &discoveryv1.EndpointSlice{}
 	endpoints := &corev1.Endpoints{} //nolint:staticcheck // kube-dns reads nothing else
 	var err error
 	if r.optionalCache, err = kube.NewOptionalKindCache(mgr, r.WatchNamespace, policies, slices, endpoints); err != nil {
@@ -172,7 +173,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	// The members are not ready for this change yet. Report that the operator is waiting instead of reporting
 	// an error, unless the planner specified a failure reason for the step.
 	if errors.Is(actErr, member.ErrTemporarilyRejected) && d.ReasonIfStepFails == "" {
-		d, actErr = o.plannerState.PostponeRejectedStep(d, actErr.Error()), nil
+		d = o.plannerState.PostponeRejectedStep(d, actErr.Error())
+		actErr = nil
 	}
 	r.updateCASecretOwners(ctx, o)
 	r.reconcileNetworkPolicy(ctx, o)

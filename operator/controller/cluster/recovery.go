@@ -21,16 +21,19 @@ import (
 func (o *observedCluster) fillQuorumRecoveryState() {
 	w := &o.plannerState
 	requests := o.completedRequestIDs()
-	w.QuorumRecoveryApproved, w.NextRecoveryApprovalValue =
-		completed.IsQuorumRecoveryApproved(o.cluster, requests), completed.UnusedQuorumRecoveryApproval(o.cluster, requests)
+	w.QuorumRecoveryApproved = completed.IsQuorumRecoveryApproved(o.cluster, requests)
+	w.NextRecoveryApprovalValue = completed.UnusedQuorumRecoveryApproval(o.cluster, requests)
 	w.QuorumRecoveryApprovalUsed = slices.Contains(requests,
 		completed.QuorumRecoveryApprovalID(o.cluster.Annotations[v1alpha1.AnnotationRecoverQuorum]))
 	w.SurvivorsByOrdinal = map[int]plan.SurvivorRaftState{}
 	for ordinal := range o.podsByOrdinal {
 		s, ok := o.reportedMemberStatus(ordinal)
-		recorded := w.VolumesByOrdinal[ordinal].MemberID
-		if !ok || s.IsLearner ||
-			recorded != 0 && (recorded != plan.MemberID(s.ID) || w.VolumesByOrdinal[ordinal].ClusterID != s.ClusterID) {
+		if !ok || s.IsLearner {
+			continue
+		}
+		volume := w.VolumesByOrdinal[ordinal]
+		matchesVolume := volume.MemberID == plan.MemberID(s.ID) && volume.ClusterID == s.ClusterID
+		if volume.MemberID != 0 && !matchesVolume {
 			continue
 		}
 		survivor := plan.SurvivorRaftState{

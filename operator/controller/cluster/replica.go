@@ -22,9 +22,10 @@ func (o *observedCluster) observeReplica(ctx context.Context) {
 // have to be promoted in any state.
 func (r *Reconciler) applyReplicaSpec(ctx context.Context, o *observedCluster, d plan.Decision) {
 	c := o.cluster
-	if (d.Step.Action == plan.NoAction || o.replica.WantsPromotion()) && !c.Spec.Paused && !c.Spec.Hibernated &&
-		c.DeletionTimestamp == nil &&
-		d.Operation != v1alpha1.OperationRestore && d.Operation != v1alpha1.OperationRecover {
+	isDue := d.Step.Action == plan.NoAction || o.replica.WantsPromotion()
+	active := !c.Spec.Paused && !c.Spec.Hibernated && c.DeletionTimestamp == nil
+	recovering := d.Operation == v1alpha1.OperationRestore || d.Operation == v1alpha1.OperationRecover
+	if isDue && active && !recovering {
 		o.replica.Apply(ctx, r.APIReader, r.EventRecorder)
 	}
 }

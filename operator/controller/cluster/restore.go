@@ -66,8 +66,8 @@ func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observedCluster,
 	if restoreObj != nil && meta.IsStatusConditionTrue(restoreObj.Status.Conditions, v1alpha1.ConditionFailed) {
 		w.BootstrapRestoreError = meta.FindStatusCondition(restoreObj.Status.Conditions, v1alpha1.ConditionFailed).Message
 	}
-	restored := isClusterTokenFromRestore(restoreObj, token) ||
-		restoreObj != nil && completed.ContainsRestore(o.completedRequestIDs(), restoreObj)
+	restoreRecorded := restoreObj != nil && completed.ContainsRestore(o.completedRequestIDs(), restoreObj)
+	restored := isClusterTokenFromRestore(restoreObj, token) || restoreRecorded
 	w.HasPreviousClusterData = w.Bootstrapped && !restored
 	return nil
 }
@@ -85,7 +85,10 @@ func isClusterTokenFromRestore(r *v1alpha1.MetaStoreRestore, token string) bool 
 // restoreHasWrittenData reports whether a restore has progressed far enough that the first member's volume holds
 // the restored data.
 func restoreHasWrittenData(m *restore.ProgressMarker) bool {
-	return m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing)
+	if m == nil {
+		return false
+	}
+	return m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing
 }
 
 // clusterToken returns the initial-cluster-token that identifies the members' data. It takes the token from

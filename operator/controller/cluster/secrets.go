@@ -61,7 +61,9 @@ func (r *Reconciler) getManagedSecret(
 		return nil, actualName, err
 	}
 	owner := metav1.GetControllerOf(s)
-	if owner != nil && owner.UID == o.cluster.UID || owner == nil && s.Labels[kube.LabelManagedBy] == resources.FieldManager {
+	owned := owner != nil && owner.UID == o.cluster.UID
+	adoptable := owner == nil && s.Labels[kube.LabelManagedBy] == resources.FieldManager
+	if owned || adoptable {
 		r.queueSecretLabelRepair(o, s)
 		return s, actualName, nil
 	}
@@ -77,7 +79,8 @@ func (r *Reconciler) queueSecretLabelRepair(o *observedCluster, s *corev1.Secret
 	data, annotations := kube.OperatorOwnedSecretContent(s)
 	desired := r.newResourceBuilder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
 	// queueSecretForApply copies the owner references from the existing Secret.
-	desired.Annotations, desired.OwnerReferences = annotations, nil
+	desired.Annotations = annotations
+	desired.OwnerReferences = nil
 	o.ownerRefsBySecretName[s.Name] = s.OwnerReferences
 	if kube.FirstUnownedFieldPath(desired, s) != "" {
 		o.queueSecretForApply(desired)

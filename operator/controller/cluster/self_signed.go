@@ -69,7 +69,8 @@ func (r *Reconciler) ensureCA(ctx context.Context, o *observedCluster, e resourc
 	if next == nil {
 		next = map[string][]byte{}
 	}
-	next[e.CACertDataKey()], next[string(e)+"-ca.key"] = generated.Cert, generated.Key
+	next[e.CACertDataKey()] = generated.Cert
+	next[string(e)+"-ca.key"] = generated.Key
 	o.queueSecretForApply(r.newResourceBuilder(o).
 		Secret(resources.CASecretName(o.cluster.Name), corev1.SecretTypeOpaque, next, secretResourceVersion(t.caSecret)))
 	return pki.KeyPair{}, nil
@@ -132,6 +133,7 @@ func (r *Reconciler) selfSignedClientCert(o *observedCluster, existing pki.KeyPa
 	if err != nil {
 		return existing, fmt.Errorf("issue the client certificate: %w", err)
 	}
-	next.Cert, next.Key = issued.Cert, issued.Key
+	next.Cert = issued.Cert
+	next.Key = issued.Key
 	return next, nil
 }

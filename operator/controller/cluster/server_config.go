@@ -48,11 +48,14 @@ func (s *serverConfigState) recordOn(configMap *metav1.ObjectMeta) {
 // fillServerConfigState chooses the settings for the pod template, and tells the planner if those in the spec are
 // rejected.
 func (r *Reconciler) fillServerConfigState(o *observedCluster) {
-	s, wanted := &o.serverConfig, serverconfig.FromSpec(&o.cluster.Spec)
+	s := &o.serverConfig
+	wanted := serverconfig.FromSpec(&o.cluster.Spec)
 	s.accepted = o.acceptedServerConfig(wanted)
-	s.template, s.inUse = wanted, append(o.serverConfigsOfPods(), s.accepted)
+	s.template = wanted
+	s.inUse = append(o.serverConfigsOfPods(), s.accepted)
 	if err := wanted.Validate(); err != nil {
-		s.template, o.plannerState.ServerConfigError = s.accepted, err.Error()
+		s.template = s.accepted
+		o.plannerState.ServerConfigError = err.Error()
 		return
 	}
 	id := r.newResourceBuilder(o).ServerConfigID()
@@ -63,7 +66,8 @@ func (r *Reconciler) fillServerConfigState(o *observedCluster) {
 	o.plannerState.ServerConfigError = "the server rejects spec.server.config: " + message
 	// If only a new image rejects the accepted settings, there is nothing to return to.
 	if !maps.Equal(wanted, s.accepted) {
-		s.template, s.rejection = s.accepted, id+" "+message
+		s.template = s.accepted
+		s.rejection = id + " " + message
 	}
 }
 

@@ -18,7 +18,9 @@ func (o *observedCluster) membersSpreadCondition() (c metav1.Condition, ok bool)
 	if members == 1 {
 		return c, false
 	}
-	byNode, scheduled, fullest := map[string][]string{}, 0, ""
+	byNode := map[string][]string{}
+	scheduled := 0
+	fullest := ""
 	for ordinal := range members {
 		if p := o.podsByOrdinal[ordinal]; p != nil && p.Spec.NodeName != "" {
 			scheduled++

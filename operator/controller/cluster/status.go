@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/controller/quota"
 	"metastore.io/metastore/operator/member"
 	plan "metastore.io/metastore/operator/plan/cluster"
@@ -47,17 +48,17 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedCluster, d pla
 func (r *Reconciler) emitWarningEvents(o *observedCluster, updated *v1alpha1.MetaStoreCluster) {
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionStalled)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
-	if current != nil && (previous == nil || previous.Reason != current.Reason) {
+	if kube.HasNewReason(previous, current) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Stalled", "%s", current.Message)
 	}
 	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionConfigValid)
 	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionConfigValid)
-	if current.Reason == v1alpha1.ReasonQuotaLowered && (previous == nil || previous.Reason != current.Reason) {
+	if current.Reason == v1alpha1.ReasonQuotaLowered && kube.HasNewReason(previous, current) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Derive", "%s", current.Message)
 	}
 	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
 	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
-	if current != nil && current.Reason == v1alpha1.ReasonNetworkPolicyMissing && (previous == nil || previous.Reason != current.Reason) {
+	if kube.HasNewReason(previous, current) && current.Reason == v1alpha1.ReasonNetworkPolicyMissing {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "ApplyObject", "%s", current.Message)
 	}
 }
@@ -152,7 +153,9 @@ func (o *observedCluster) memberStatuses() []v1alpha1.MemberStatus {
 	}
 	for _, m := range o.plannerState.Members {
 		row := rows[m.Ordinal]
-		row.ID, row.Role, row.Health = formatHexID(uint64(m.ID)), memberRole(m), o.memberHealth(m)
+		row.ID = formatHexID(uint64(m.ID))
+		row.Role = memberRole(m)
+		row.Health = o.memberHealth(m)
 		row.Name = resources.PodName(o.cluster.Name, m.Ordinal)
 		if m.Ordinal < 0 {
 			continue // skip a member without a matching pod; a status condition reports such members
@@ -164,7 +167,8 @@ func (o *observedCluster) memberStatuses() []v1alpha1.MemberStatus {
 	for _, ordinal := range sortedOrdinals(rows) {
 		row := rows[ordinal]
 		if s, ok := o.reportedMemberStatus(ordinal); ok {
-			row.Version, row.DBSizeBytes = s.Version, s.DBSizeBytes
+			row.Version = s.Version
+			row.DBSizeBytes = s.DBSizeBytes
 			row.AppliedIndex = int64(s.AppliedIndex)
 			row.Lag = int64(committed - min(committed, s.AppliedIndex))
 		}
@@ -230,8 +234,9 @@ func (o *observedCluster) stalledConditionReason(d plan.Decision, actErr error) 
 	d.SpecProblems = slices.DeleteFunc(slices.Clone(d.SpecProblems), func(b plan.SpecProblem) bool {
 		return o.now.Before(b.GracePeriodEnd)
 	})
+	rejected := apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	switch {
-	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
+	case rejected && errors.As(actErr, &status):
 		return v1alpha1.ReasonActionRefused, fmt.Sprintf("%s; the API server rejected this step: %s", d.Message,
 			status.Status().Message), true
 	case len(d.SpecProblems) > 0 && d.SpecProblems[0].IsLikelyRootCause:

@@ -51,7 +51,10 @@ func (o *observedCluster) copyWithExpandedVolumeSize() *v1alpha1.MetaStoreCluste
 // class accepts any.
 func (o *observedCluster) storageClassDiffers(class *string) bool {
 	want := o.cluster.Spec.Storage.StorageClassName
-	return want != nil && (class == nil || *class != *want)
+	if want == nil {
+		return false
+	}
+	return class == nil || *class != *want
 }
 
 // claimTemplateDiffers reports whether the StatefulSet's volume claim template is too small or has the wrong

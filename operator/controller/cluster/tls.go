@@ -100,7 +100,8 @@ var (
 
 // observeTLS reads the TLS Secrets and queues those that must be written.
 func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
-	o.tls.mountedCertsByRole, o.tls.statusMessageByCertName = map[resources.CertRole]pki.DeployedKeyPair{}, map[string]string{}
+	o.tls.mountedCertsByRole = map[resources.CertRole]pki.DeployedKeyPair{}
+	o.tls.statusMessageByCertName = map[string]string{}
 	if !o.needsTLS() {
 		return nil
 	}
@@ -115,7 +116,8 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 		// If the time of the last certificate change is unknown, assume that it is now. At worst, this delays
 		// the next stage of a CA rotation.
 		if !p.IsEmpty() && p.ChangedAt.IsZero() {
-			p.ChangedAt, t.mountedSecretNeedsUpdate = o.now, true
+			p.ChangedAt = o.now
+			t.mountedSecretNeedsUpdate = true
 		}
 		t.mountedCertsByRole[e] = p
 	}
@@ -129,7 +131,9 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 			if !o.portUsesTLS(e) && !t.mountedCertsByRole[e].IsEmpty() {
 				// No pod uses TLS on this port anymore, so remove the port's certificate from the Secret
 				// instead of letting it expire there.
-				t.mountedCertsByRole[e], next[e], t.mountedSecretNeedsUpdate = pki.DeployedKeyPair{}, pki.DeployedKeyPair{}, true
+				t.mountedCertsByRole[e] = pki.DeployedKeyPair{}
+				next[e] = pki.DeployedKeyPair{}
+				t.mountedSecretNeedsUpdate = true
 			}
 			continue
 		}
@@ -164,12 +168,15 @@ func mountedCertsFromSecret(s *corev1.Secret, e resources.CertRole) pki.Deployed
 }
 
 func (r *Reconciler) buildMountedTLSSecret(o *observedCluster, certs map[resources.CertRole]pki.DeployedKeyPair) *corev1.Secret {
-	data, annotations := map[string][]byte{}, map[string]string{}
+	data := map[string][]byte{}
+	annotations := map[string]string{}
 	for e, p := range certs {
 		if p.IsEmpty() {
 			continue
 		}
-		data[e.CACertDataKey()], data[e.CertDataKey()], data[e.PrivateKeyDataKey()] = p.CABundle, p.Cert, p.Key
+		data[e.CACertDataKey()] = p.CABundle
+		data[e.CertDataKey()] = p.Cert
+		data[e.PrivateKeyDataKey()] = p.Key
 		annotations[certUpdatedAtAnnotationPrefix+string(e)] = p.ChangedAt.UTC().Format(time.RFC3339)
 	}
 	s := r.newResourceBuilder(o).Secret(o.tls.mountedSecretName, corev1.SecretTypeOpaque, data, secretResourceVersion(o.tls.mountedSecret))
@@ -303,10 +310,11 @@ func (t *tlsState) clientTLSConfig(now time.Time) (*tls.Config, error) {
 
 // toPlannerTLS converts the observed TLS state to the planner's input.
 func (o *observedCluster) toPlannerTLS() plan.TLSState {
+	adminCAReady := !o.needsAdminCA() || o.adminCAMounted()
 	return plan.TLSState{
 		DesiredModes: desiredTLSModes(o.cluster), CertificateProblem: o.tls.problemMessage,
 		CertIssuanceDeadline: o.tls.certIssuanceDeadline,
-		ClientCertReady:      !o.tls.mountedCertsByRole[resources.RoleClient].IsEmpty() && (!o.needsAdminCA() || o.adminCAMounted()),
+		ClientCertReady:      !o.tls.mountedCertsByRole[resources.RoleClient].IsEmpty() && adminCAReady,
 		PeerCertReady:        !o.tls.mountedCertsByRole[resources.RolePeer].IsEmpty(),
 	}
 }

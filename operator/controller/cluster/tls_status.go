@@ -72,7 +72,10 @@ func (t *tlsState) firstExpiringCertificate(now time.Time) v1alpha1.CertificateS
 	var out v1alpha1.CertificateStatus
 	pems := t.certPEMsByName()
 	for _, c := range t.certificateStatuses() {
-		if pki.ExpiresSoon(pems[c.Name], now) && (out.Name == "" || c.NotAfter.Before(&out.NotAfter)) {
+		if !pki.ExpiresSoon(pems[c.Name], now) {
+			continue
+		}
+		if out.Name == "" || c.NotAfter.Before(&out.NotAfter) {
 			out = c
 		}
 	}
@@ -84,7 +87,8 @@ func (t *tlsState) firstExpiringCertificate(now time.Time) v1alpha1.CertificateS
 func (r *Reconciler) reportCertificateExpiry(o *observedCluster, updated *v1alpha1.MetaStoreCluster) {
 	unused := map[string]bool{"operator": true}
 	for _, e := range clientAndPeerCertRoles {
-		unused[string(e)], unused[string(e)+"-ca"] = true, true
+		unused[string(e)] = true
+		unused[string(e)+"-ca"] = true
 	}
 	if updated.Status.TLS != nil {
 		for _, c := range updated.Status.TLS.Certificates {
@@ -97,9 +101,13 @@ func (r *Reconciler) reportCertificateExpiry(o *observedCluster, updated *v1alph
 	}
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionTLSReady)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionTLSReady)
-	if current != nil && (current.Reason == v1alpha1.ReasonCertificateExpiring ||
-		current.Reason == v1alpha1.ReasonCertificateExpired) &&
-		(previous == nil || stripCauseFromMessage(previous.Message) != stripCauseFromMessage(current.Message)) {
+	if current == nil {
+		return
+	}
+	needsRenewal := current.Reason == v1alpha1.ReasonCertificateExpiring ||
+		current.Reason == v1alpha1.ReasonCertificateExpired
+	changed := previous == nil || stripCauseFromMessage(previous.Message) != stripCauseFromMessage(current.Message)
+	if needsRenewal && changed {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Certificates", "%s", current.Message)
 	}
 }
@@ -110,7 +118,8 @@ func (o *observedCluster) tlsReadyCondition() (c metav1.Condition, ok bool) {
 	if o.tlsStatus() == nil {
 		return metav1.Condition{}, false
 	}
-	desired, expiring := resources.TLSModesFromAnnotations(nil), o.tls.firstExpiringCertificate(o.now)
+	desired := resources.TLSModesFromAnnotations(nil)
+	expiring := o.tls.firstExpiringCertificate(o.now)
 	if m := desiredTLSModes(o.cluster); m.Client != "" {
 		desired.Client = m.Client
 	}

@@ -40,11 +40,13 @@ func describeTuningMismatch(desired v1alpha1.EffectiveTuning, reported string) s
 		return fmt.Sprintf("settings that cannot be parsed: %v", err)
 	}
 	// Exclude the quota from the comparison, because members report it separately in their Status response.
-	actual.QuotaBackendBytes, desired.QuotaBackendBytes = 0, 0
+	actual.QuotaBackendBytes = 0
+	desired.QuotaBackendBytes = 0
 	if desired.GoMemLimitBytes == 0 {
 		actual.GoMemLimitBytes = 0
 	}
-	want, existing := tuningValuesByName(desired), tuningValuesByName(actual)
+	want := tuningValuesByName(desired)
+	existing := tuningValuesByName(actual)
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if !strings.EqualFold(want[name], existing[name]) {
 			return fmt.Sprintf("%s %s instead of %s", name, existing[name], want[name])

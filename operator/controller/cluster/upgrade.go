@@ -39,8 +39,9 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d pl
 	}
 	steady := d.Reason == plan.ReasonFullyReconciled && o.upToDateCondition().Status == metav1.ConditionTrue
 	levels, err := o.memberClient.FeatureLevels(ctx, o.voterEndpoints())
+	canRaiseLevel := err == nil && levels.ClusterLevel < levels.MaxSupportedLevel
 	switch {
-	case !steady && (err != nil || levels.ClusterLevel >= levels.MaxSupportedLevel):
+	case !steady && !canRaiseLevel:
 		// Leave the UpgradeFinished condition unchanged while the cluster is changing, because members may be
 		// about to run another version.
 		return upgradeState{featureLevel: levels.ClusterLevel}

@@ -49,12 +49,14 @@ func (o *observedCluster) fillVolumeExpansionState(timeout time.Duration) {
 		willBeReplaced := v.StorageClassDiffers && w.StorageClassError == ""
 		// A pod on a lost node does not count as stopped, because it may still be using the volume.
 		stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating && !p.NodeDeleted && !p.NodeUnreachable
+		mayStop := p.Ready && toleratesDowntime
+		downtimeAccepted := stoppedForExpansion || mayStop
+		worthExpanding := !willBeReplaced && downtimeAccepted
+		shouldExpand := p.ExitCode == plan.ExitCodeVolumeFull || worthExpanding
 		switch {
 		case ok && needsRestartToResize(pvc, p.CreatedAt, o.now, timeout):
 			p.PendingRestartReason = plan.RestartForFileSystemResize
-		case ok && !anyFailed && needsOfflineExpansion(pvc, stoppedForExpansion) &&
-			!v.Terminating &&
-			(p.ExitCode == plan.ExitCodeVolumeFull || !willBeReplaced && (stoppedForExpansion || p.Ready && toleratesDowntime)):
+		case ok && !anyFailed && needsOfflineExpansion(pvc, stoppedForExpansion) && !v.Terminating && shouldExpand:
 			p.PendingRestartReason = plan.RestartForOfflineExpansion
 		}
 		v.ExpansionStuck = o.volumeExpansionProblem(pvc, p) != ""
@@ -69,22 +71,28 @@ func (o *observedCluster) fillVolumeExpansionState(timeout time.Duration) {
 // the pod is recreated. It is true only for a pod created before the expansion, so that no pod is restarted
 // twice.
 func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, timeout time.Duration) bool {
-	pending, failed := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), pvcCondition(c,
-		corev1.PersistentVolumeClaimNodeResizeError)
-	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= timeout &&
-		// Restarting the pod helps only if the resize failed because the volume was in use. The kubelet
-		// retries after other errors by itself.
-		(failed == nil || isVolumeInUseError(failed))
+	pending := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending)
+	if pending == nil {
+		return false
+	}
+	pendingSince := pending.LastTransitionTime.Time
+	failed := pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
+	// Restarting the pod helps only if the resize failed because the volume was in use. The kubelet
+	// retries after other errors by itself.
+	restartHelps := failed == nil || isVolumeInUseError(failed)
+	return podCreated.Before(pendingSince) && now.Sub(pendingSince) >= timeout && restartHelps
 }
 
 // needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it. The CSI driver
 // signals this with an error on the PVC. Kubernetes may clear that error while it retries, so the error is
 // not checked once the member has been stopped for the expansion.
 func needsOfflineExpansion(c *corev1.PersistentVolumeClaim, stoppedForExpansion bool) bool {
+	if pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) != nil || !capacityBelowRequest(c) {
+		return false
+	}
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
-	return pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
-		capacityBelowRequest(c) &&
-		(stoppedForExpansion || failed != nil && isVolumeInUseError(failed))
+	failedWhileInUse := failed != nil && isVolumeInUseError(failed)
+	return stoppedForExpansion || failedWhileInUse
 }
 
 func capacityBelowRequest(c *corev1.PersistentVolumeClaim) bool {
@@ -119,10 +127,11 @@ func (o *observedCluster) volumeExpansionProblem(c *corev1.PersistentVolumeClaim
 		return failed.Message
 	}
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
-	if failed == nil || pending != nil && isVolumeInUseError(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
-		// There is no problem to report: the file system resize has not failed, or an upcoming pod restart
-		// will fix it.
+	if failed == nil {
 		return ""
+	}
+	if pending != nil && isVolumeInUseError(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
+		return "" // an upcoming pod restart will fix the file system resize
 	}
 	return failed.Message
 }

@@ -70,7 +70,8 @@ func referencedSecretNames(c *v1alpha1.MetaStoreCluster) []string {
 
 // managedSecretNames returns the names of the Secrets that the operator writes for a cluster.
 func managedSecretNames(c *v1alpha1.MetaStoreCluster) []string {
-	members, clients := resources.MemberTLSSecretName(c.Name), resources.ClientSecretName(c.Name)
+	members := resources.MemberTLSSecretName(c.Name)
+	clients := resources.ClientSecretName(c.Name)
 	return []string{
 		members, resources.FallbackSecretName(c.Name, members), clients, resources.FallbackSecretName(c.Name, clients),
 		resources.CASecretName(c.Name), resources.RootPasswordSecretName(c.Name),

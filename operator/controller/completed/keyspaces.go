@@ -65,8 +65,8 @@ const annotationKeyspaceBootstrapped = "metastore.io/begun"
 // needed. An annotation normally records this. In case the annotation was lost, status.secretName also
 // counts, because the clients' Secret is created only after the restore.
 func IsKeyspaceBootstrapped(k *v1alpha1.MetaStoreKeyspace) bool {
-	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" ||
-		k.UID != "" && k.Annotations[annotationKeyspaceBootstrapped] == string(k.UID)
+	annotated := k.UID != "" && k.Annotations[annotationKeyspaceBootstrapped] == string(k.UID)
+	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || annotated
 }
 
 // MarkKeyspaceBootstrapped sets the annotation that marks the initial restore (spec.bootstrap) of keyspace k

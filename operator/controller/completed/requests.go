@@ -147,8 +147,9 @@ func QuorumRecoveryApprovalID(value string) string { return "recover-quorum=" + 
 // wrong cluster. It must also be unused: requests lists the IDs of the approvals that were already used.
 func IsQuorumRecoveryApproved(c *v1alpha1.MetaStoreCluster, requests []string) bool {
 	value := c.Annotations[v1alpha1.AnnotationRecoverQuorum]
-	return (value == c.Name || strings.HasPrefix(value, c.Name+"/")) && !strings.ContainsAny(value, " \t\r\n") &&
-		!slices.Contains(requests, QuorumRecoveryApprovalID(value))
+	namesCluster := value == c.Name || strings.HasPrefix(value, c.Name+"/")
+	valid := namesCluster && !strings.ContainsAny(value, " \t\r\n")
+	return valid && !slices.Contains(requests, QuorumRecoveryApprovalID(value))
 }
 
 // UnusedQuorumRecoveryApproval returns an unused value that the user can set as AnnotationRecoverQuorum to

@@ -50,8 +50,9 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 	}
 	f.MemberConnection = resources.MemberConnection{Endpoints: []string{string(s.Data[resources.KeyspaceSecretEndpointKey])}}
 	if len(s.Data[corev1.TLSCertKey]) > 0 {
-		f.MemberConnection.CASecretName, f.MemberConnection.CACertDataKey, f.MemberConnection.ClientCertSecretName =
-			s.Name, resources.KeyspaceSecretCABundleKey, s.Name
+		f.MemberConnection.CASecretName = s.Name
+		f.MemberConnection.CACertDataKey = resources.KeyspaceSecretCABundleKey
+		f.MemberConnection.ClientCertSecretName = s.Name
 		f.addToSecretsHash(s.Data[resources.KeyspaceSecretCABundleKey])
 	}
 	return nil

@@ -82,7 +82,8 @@ func isLearner(c *v1alpha1.MetaStoreCluster, pod string) bool {
 // resolveCredentials finds the Secrets with the certificates and the root password that the backup pod uses
 // to connect to the members. They are the same ones that the operator uses.
 func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) error {
-	c, m := f.Cluster, &f.MemberConnection
+	c := f.Cluster
+	m := &f.MemberConnection
 	if secure {
 		ca, name, err := kube.GetClusterSecret(ctx, f.APIReader, c, resources.MemberTLSSecretName(c.Name))
 		if err != nil {

@@ -45,7 +45,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedKeyspa
 }
 
 func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a keyspace.Action) error {
-	w, m := &o.plannerState, &o.clusterConn
+	w := &o.plannerState
+	m := &o.clusterConn
 	switch a {
 	case keyspace.AddFinalizer, keyspace.RemoveFinalizer:
 		return kube.SetFinalizer(ctx, r.Client, o.keyspaceObject, v1alpha1.FinalizerKeyspace, a == keyspace.AddFinalizer)
@@ -85,10 +86,13 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a k
 // destructive actions: for example, the user may have just set deletionPolicy to Retain.
 func (r *Reconciler) checkCachedKeyspaceIsCurrent(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
 	latest, err := kube.GetOrNil(ctx, r.APIReader, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
-	if err == nil && (latest == nil || latest.UID != k.UID || latest.Generation != k.Generation) {
+	if err != nil {
+		return err
+	}
+	if latest == nil || latest.UID != k.UID || latest.Generation != k.Generation {
 		return kube.ErrStaleObservation
 	}
-	return err
+	return nil
 }
 
 func hasFinalizer(k *v1alpha1.MetaStoreKeyspace) bool {

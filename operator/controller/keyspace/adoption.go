@@ -34,7 +34,8 @@ func (o *observedKeyspace) keyspaceTrustsSecretCA(s *corev1.Secret) bool {
 // checkSecretOwnership reports whether the existing credentials Secret belongs to this MetaStoreKeyspace or
 // can be adopted by it. If not, it records the reason in the planner's input.
 func (o *observedKeyspace) checkSecretOwnership() bool {
-	s, w := o.credentialsSecret, &o.plannerState
+	s := o.credentialsSecret
+	w := &o.plannerState
 	switch {
 	case metav1.IsControlledBy(s, o.keyspaceObject):
 		return true
@@ -49,7 +50,8 @@ func (o *observedKeyspace) checkSecretOwnership() bool {
 	case o.keyspaceTrustsSecretCA(s):
 		return true
 	default:
-		w.SecretNameConflict, w.SecretCAUntrusted = true, true
+		w.SecretNameConflict = true
+		w.SecretCAUntrusted = true
 	}
 	return false
 }

@@ -108,6 +108,7 @@ func (s *connectionCache) invalidate(cluster types.NamespacedName, now time.Time
 // markClusterUnreachable caches the error of a cluster whose members did not respond, so that its other
 // keyspaces do not each wait for a timeout.
 func (r *Reconciler) markClusterUnreachable(c *v1alpha1.MetaStoreCluster, conn cachedConnection, err error) {
-	conn.unreachableErr, conn.expiresAt = err, r.Now().Add(r.RequeueIntervals.WaitingPollInterval)
+	conn.unreachableErr = err
+	conn.expiresAt = r.Now().Add(r.RequeueIntervals.WaitingPollInterval)
 	r.connectionCache.put(c, conn)
 }

@@ -75,10 +75,12 @@ func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace
 		if next, err = r.findFinalBackup(ctx, o, list.Items, fmt.Sprintf("%s-%d", name, n)); err != nil {
 			break
 		}
-		due := newest.KeyspaceChangedSinceBackup &&
-			(n <= maxFinalBackupAttemptsWithoutDelay || !o.now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
+		retryAt := newest.CompletedAt.Add(finalBackupRetryDelay)
+		mayRetry := n <= maxFinalBackupAttemptsWithoutDelay || !o.now.Before(retryAt)
+		due := newest.KeyspaceChangedSinceBackup && mayRetry
 		if next.State != keyspace.BackupMissing || due {
-			newest, next.IsLastAttempt = next, n == maxFinalBackupAttempts
+			newest = next
+			next.IsLastAttempt = n == maxFinalBackupAttempts
 		}
 	}
 	if err != nil {
@@ -102,7 +104,8 @@ func (r *Reconciler) findFinalBackup(
 		return out, nil
 	}
 	b := &all[i]
-	out.State, out.StatusMessage = keyspace.BackupRunning, "the backup is starting"
+	out.State = keyspace.BackupRunning
+	out.StatusMessage = "the backup is starting"
 	if ready := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		out.StatusMessage = ready.Message
 	}
@@ -117,7 +120,8 @@ func (r *Reconciler) findFinalBackup(
 			return nil, err
 		}
 		if lost != "" {
-			out.State, out.StatusMessage = keyspace.BackupFailed, lost
+			out.State = keyspace.BackupFailed
+			out.StatusMessage = lost
 			break
 		}
 		out.State = keyspace.BackupComplete

@@ -26,7 +26,8 @@ func computeKeyspaceLimits(_ context.Context, o *observedKeyspace) error {
 		return err
 	}
 	if o.cluster.Status.FeatureLevel < quotaProtectionFeatureLevel {
-		w.QuotaProtectionPending, requested.QuotaProtection = requested.QuotaProtection != 0, 0
+		w.QuotaProtectionPending = requested.QuotaProtection != 0
+		requested.QuotaProtection = 0
 		if p := w.ObservedKeyspace; p != nil { // the cluster's status may be behind
 			requested.QuotaProtection = p.Settings.QuotaProtection
 		}
@@ -34,8 +35,10 @@ func computeKeyspaceLimits(_ context.Context, o *observedKeyspace) error {
 	limits := o.clusterKeyspaceLimits()
 	w.DesiredSettings, w.CappedSettingsMessage = limits.CapSettings(requested)
 	w.AtMaxQuota = limits.MaxQuotaBytes != 0 && w.DesiredSettings.QuotaBytes == limits.MaxQuotaBytes
+	p := w.ObservedKeyspace
 	// A replica that is loading a snapshot counts as importing, and may need a larger quota to finish.
-	if p := w.ObservedKeyspace; p != nil && (!p.IsImporting || o.keyspaceObject.Status.Replica != nil) && !p.HasCorruptAlarm {
+	blockedByImport := p != nil && p.IsImporting && o.keyspaceObject.Status.Replica == nil
+	if p != nil && !blockedByImport && !p.HasCorruptAlarm {
 		limited := w.DesiredSettings
 		limited.ClientCA = p.Settings.ClientCA
 		if !limited.Equal(p.Settings) {

@@ -23,7 +23,8 @@ func init() { metrics.Registry.MustRegister(notReadySinceGauge) }
 // not filter out such keyspaces.
 func setMetrics(k *v1alpha1.MetaStoreKeyspace, c *v1alpha1.MetaStoreCluster) {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
-	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) || c != nil && c.Spec.Hibernated {
+	hibernated := c != nil && c.Spec.Hibernated
+	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) || hibernated {
 		deleteMetrics(types.NamespacedName{Namespace: k.Namespace, Name: k.Name})
 		return
 	}

@@ -108,7 +108,8 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	}
 	c := o.cluster
 	available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable)
-	o.plannerState.ClusterDeleting, o.plannerState.ClusterIsStandby = c.DeletionTimestamp != nil, isStandby(c)
+	o.plannerState.ClusterDeleting = c.DeletionTimestamp != nil
+	o.plannerState.ClusterIsStandby = isStandby(c)
 	switch {
 	// A terminating cluster keeps serving a keyspace that must be backed up before deletion, because the
 	// cluster's finalizer waits for that backup.
@@ -135,8 +136,10 @@ func isClusterRestoring(c *v1alpha1.MetaStoreCluster) bool {
 // MetaStoreKeyspace's namespace. The check is skipped when an already created keyspace is being deleted, so
 // that its data can always be removed.
 func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observedKeyspace) error {
-	c, key := o.cluster, kube.ClusterKeyForKeyspace(o.keyspaceObject)
-	if c == nil || o.plannerState.Deleting && o.plannerState.PreviouslyCreated {
+	c := o.cluster
+	key := kube.ClusterKeyForKeyspace(o.keyspaceObject)
+	deletingExisting := o.plannerState.Deleting && o.plannerState.PreviouslyCreated
+	if c == nil || deletingExisting {
 		return nil
 	}
 	if c.Spec.Keyspaces == nil {
@@ -171,10 +174,12 @@ func (r *Reconciler) checkClusterAllowsKeyspace(ctx context.Context, o *observed
 // there is none. For an existing keyspace, it ignores the first minute of KeyspacesReady=False on the
 // cluster, because that condition is briefly False whenever a keyspace is added.
 func (o *observedKeyspace) checkDNSRouting() *keyspace.WaitReason {
-	c, key := o.cluster, kube.ClusterKeyForKeyspace(o.keyspaceObject)
+	c := o.cluster
+	key := kube.ClusterKeyForKeyspace(o.keyspaceObject)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
+	staleForNewKeyspace := ready != nil && !o.plannerState.PreviouslyCreated && ready.ObservedGeneration != c.Generation
 	switch {
-	case ready == nil || !o.plannerState.PreviouslyCreated && ready.ObservedGeneration != c.Generation:
+	case ready == nil || staleForNewKeyspace:
 		return &keyspace.WaitReason{Reason: v1alpha1.ReasonKeyspaceClusterNotReady,
 			Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
 				"be configured with the keyspace domains", key)}
@@ -190,8 +195,9 @@ func (o *observedKeyspace) checkDNSRouting() *keyspace.WaitReason {
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
 	w.NeverServedByCluster = w.ClusterRejectionReason != nil && !w.PreviouslyCreated
-	if w.ClusterUnreachableReason != nil || w.NeverServedByCluster || w.ClusterRejectionReason != nil && !w.Deleting ||
-		w.Deleting && !w.HasFinalizer {
+	rejected := w.ClusterRejectionReason != nil && !w.Deleting
+	finalized := w.Deleting && !w.HasFinalizer
+	if w.ClusterUnreachableReason != nil || w.NeverServedByCluster || rejected || finalized {
 		return nil
 	}
 	key := kube.ClusterKeyForKeyspace(o.keyspaceObject)

@@ -139,8 +139,11 @@ func conditionChanged(a, b *v1alpha1.MetaStoreCluster, conditionType string) boo
 // to each keyspace's Secret for clients to trust it in time.
 func (r *Reconciler) mapCertSecretToKeyspaces(ctx context.Context, s client.Object) []reconcile.Request {
 	clusterName := s.GetLabels()[kube.LabelInstance]
+	if clusterName == "" {
+		return nil
+	}
 	first := resources.MemberTLSSecretName(clusterName)
-	if name := s.GetName(); clusterName == "" || name != first && name != resources.FallbackSecretName(clusterName, first) {
+	if name := s.GetName(); name != first && name != resources.FallbackSecretName(clusterName, first) {
 		return nil
 	}
 	return r.mapToAllKeyspaces(ctx,
@@ -210,13 +213,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
+	isReplica := k.Spec.ReplicaOf != nil && o.replica.IsReadOnly()
 	switch {
 	case kube.IsStaleReadError(actErr), actErr == nil && d.Action != keyspace.NoAction:
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
-	// Requeue a ready keyspace with low priority, so that keyspaces with pending work are reconciled first.
-	case d.KeyspaceReady && (k.Spec.ReplicaOf == nil || !o.replica.IsReadOnly()):
+		// Requeue a ready keyspace with low priority, so that keyspaces with pending work are reconciled first.
+	case d.KeyspaceReady && !isReplica:
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.IdlePollInterval, Priority: ptr.To(handler.LowPriority)}, nil
 	}
 	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WaitingPollInterval}, nil

@@ -20,8 +20,9 @@ import (
 // the keyspace is backed up before deletion. It returns false if the user deletes only the Secret, which the
 // operator then recreates.
 func (o *observedKeyspace) secretNeedsFinalizer() bool {
-	return wantsFinalBackup(o.keyspaceObject) && o.plannerState.SecretName == resources.KeyspaceSecretName(o.keyspaceObject) &&
-		(o.credentialsSecret == nil || o.credentialsSecret.DeletionTimestamp == nil)
+	k := o.keyspaceObject
+	secretDeleting := o.credentialsSecret != nil && o.credentialsSecret.DeletionTimestamp != nil
+	return wantsFinalBackup(k) && o.plannerState.SecretName == resources.KeyspaceSecretName(k) && !secretDeleting
 }
 
 func secretHasFinalizer(s *corev1.Secret) bool {
@@ -31,15 +32,17 @@ func secretHasFinalizer(s *corev1.Secret) bool {
 // observeSecretFinalizer determines whether the Secret's finalizer has to be added or removed.
 func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
+	keepsFinalizer := !w.Deleting && w.DeleteDataOnDeletion
 	// The MetaStoreKeyspace's finalizer is about to be removed. Remove the finalizer of its Secret before
 	// that, because nothing would remove it afterwards.
-	if w.HasFinalizer && (w.Deleting || !w.DeleteDataOnDeletion) {
+	if w.HasFinalizer && !keepsFinalizer {
 		s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, resources.KeyspaceSecretName(o.keyspaceObject), &corev1.Secret{})
 		if err != nil || s == nil || !secretHasFinalizer(s) {
 			return err
 		}
 		if owner := metav1.GetControllerOf(s); owner == nil || owner.UID == o.keyspaceObject.UID {
-			o.credentialsSecret, w.SecretFinalizerNeedsRemoval = s, true
+			o.credentialsSecret = s
+			w.SecretFinalizerNeedsRemoval = true
 		}
 		return nil
 	}

@@ -31,8 +31,9 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	updated := o.keyspaceObject.DeepCopy()
 	s := &updated.Status
 	s.ObservedGeneration = o.keyspaceObject.Generation
-	exists := o.plannerState.ObservedKeyspace != nil && d.Action != keyspace.DeleteKeyspace ||
-		d.Action == keyspace.CreateKeyspace && actErr == nil
+	stillExists := o.plannerState.ObservedKeyspace != nil && d.Action != keyspace.DeleteKeyspace
+	justCreated := d.Action == keyspace.CreateKeyspace && actErr == nil
+	exists := stillExists || justCreated
 	// Setting status.keyspace declares that this object owns the keyspace's data. Leave it unset while the
 	// keyspace may contain data from before its initial restore (spec.bootstrap).
 	if exists && !o.plannerState.HasUnexpectedData() && !o.plannerState.IsEmptinessUnknown() {
@@ -43,7 +44,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 		if o.plannerState.RestorePendingReason == nil {
 			s.Endpoints = o.clientURLs()
 		}
-		s.SizeBytes, s.QuotaBytes = sizeBytesForStatus(s.SizeBytes, p), max(0, p.QuotaBytes)
+		s.SizeBytes = sizeBytesForStatus(s.SizeBytes, p)
+		s.QuotaBytes = max(0, p.QuotaBytes)
 	}
 	s.Replica = o.replica.Status()
 	o.replica.SetCondition(&s.Conditions, o.now)
@@ -51,9 +53,11 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	o.setConditions(s, d, actErr)
 	setMetrics(updated, o.cluster)
 	changed := !equality.Semantic.DeepEqual(o.keyspaceObject.Status, *s)
-	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision != s.Revision &&
-		(changed || !o.now.Before(lastStatusUpdateTime(o.keyspaceObject).Add(minStatusRevisionUpdateInterval))) {
-		s.Revision, changed = p.Revision, true
+	if p := o.plannerState.ObservedKeyspace; p != nil && p.Revision != s.Revision {
+		if changed || !o.now.Before(lastStatusUpdateTime(o.keyspaceObject).Add(minStatusRevisionUpdateInterval)) {
+			s.Revision = p.Revision
+			changed = true
+		}
 	}
 	if !changed {
 		return nil
@@ -69,9 +73,9 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 				"delete this object with deletionPolicy Delete and recreate it", o.plannerState.Name)
 	}
 	quota.EmitWarning(r.EventRecorder, o.keyspaceObject, o.keyspaceObject.Status.Conditions, s.Conditions)
-	before, after := meta.FindStatusCondition(o.keyspaceObject.Status.Conditions, v1alpha1.ConditionStalled),
-		meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionStalled)
-	if after != nil && (before == nil || before.Reason != after.Reason) {
+	before := meta.FindStatusCondition(o.keyspaceObject.Status.Conditions, v1alpha1.ConditionStalled)
+	after := meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionStalled)
+	if kube.HasNewReason(before, after) {
 		r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)
 	}
 	return nil
@@ -141,9 +145,12 @@ func (o *observedKeyspace) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d 
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&s.Conditions, o.keyspaceObject, o.now, conditionType, c)
 	}
-	reason, message, stalled := d.Reason, d.Message, d.Stalled
+	reason := d.Reason
+	message := d.Message
+	stalled := d.Stalled
 	if actErr != nil {
-		reason, message = v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
+		reason = v1alpha1.ReasonActionFailed
+		message = fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 		stalled = apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	}
 	if c, known := o.isolatedCondition(); known {
@@ -170,11 +177,15 @@ func (o *observedKeyspace) isolatedCondition() (c metav1.Condition, known bool) 
 	if o.plannerState.ObservedKeyspace == nil || o.desiredCredentials.Endpoint == "" {
 		return c, false
 	}
-	status, clusterKey := &o.cluster.Status, kube.ClusterKeyForKeyspace(o.keyspaceObject)
+	status := &o.cluster.Status
+	clusterKey := kube.ClusterKeyForKeyspace(o.keyspaceObject)
 	tls := o.cluster.Spec.TLS
 	certificates := o.clusterConn.ClientTLSMode == v1alpha1.TLSRequired && tls != nil && tls.Client != nil &&
 		tls.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired
-	defaultOpen := !certificates && (status.Auth == nil || !status.Auth.Enabled)
+	authEnabled := status.Auth != nil && status.Auth.Enabled
+	defaultOpen := !certificates && !authEnabled
+	hasAdminCA := status.TLS != nil && status.TLS.Administrators
+	peerTLSRequired := status.TLS != nil && status.TLS.Modes.Peer == v1alpha1.TLSRequired
 	switch {
 	case o.clusterConn.ClientTLSMode == v1alpha1.TLSDisabled:
 		return kube.FalseCondition(v1alpha1.ReasonKeyspaceNoTLS,
@@ -184,7 +195,7 @@ func (o *observedKeyspace) isolatedCondition() (c metav1.Condition, known bool) 
 		return kube.FalseCondition(v1alpha1.ReasonKeyspaceOpenDuringChange,
 			fmt.Sprintf("Anyone who can reach the members can use the keyspace until "+
 				"spec.tls.client.mode of MetaStoreCluster %s is Required", clusterKey)), true
-	case defaultOpen && (status.TLS == nil || !status.TLS.Administrators):
+	case defaultOpen && !hasAdminCA:
 		return kube.FalseCondition(v1alpha1.ReasonKeyspaceAdministrationOpen,
 			fmt.Sprintf("Anyone who can reach the members can administer all keyspaces of "+
 				"MetaStoreCluster %s; its owner can set spec.auth", clusterKey)), true
@@ -193,8 +204,7 @@ func (o *observedKeyspace) isolatedCondition() (c metav1.Condition, known bool) 
 			fmt.Sprintf("Anyone who can reach the members of MetaStoreCluster %s can remove them or "+
 				"exhaust their quota through the default keyspace; its owner can set spec.auth, or set spec.tls.client.mode and "+
 				"clientCertificates to Required", clusterKey)), true
-	case (status.TLS == nil || status.TLS.Modes.Peer != v1alpha1.TLSRequired) &&
-		!meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionNetworkPolicyReady):
+	case !peerTLSRequired && !meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionNetworkPolicyReady):
 		return kube.FalseCondition(v1alpha1.ReasonKeyspacePeersOpen,
 			fmt.Sprintf("Anyone who can reach port %d can impersonate a member of MetaStoreCluster %s; "+
 				"its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, clusterKey)), true

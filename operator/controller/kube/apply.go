@@ -30,7 +30,8 @@ const annotationAppliedHash = "metastore.io/applied-hash"
 func WithContentHashAnnotation[T client.Object](o T) T {
 	hashed := o.DeepCopyObject()
 	if set, ok := hashed.(*appsv1.StatefulSet); ok {
-		set.Spec.Replicas, set.Spec.VolumeClaimTemplates = nil, nil
+		set.Spec.Replicas = nil
+		set.Spec.VolumeClaimTemplates = nil
 	}
 	data, err := json.Marshal(hashed)
 	if err != nil {

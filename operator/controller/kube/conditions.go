@@ -26,7 +26,16 @@ func UnknownCondition(reason, message string) metav1.Condition {
 // SetCondition adds or updates a condition in conditions, and sets its observedGeneration to the generation
 // of owner. now becomes the transition time if the condition's status changes.
 func SetCondition(conditions *[]metav1.Condition, owner client.Object, now time.Time, conditionType string, c metav1.Condition) {
-	c.Type, c.ObservedGeneration = conditionType, owner.GetGeneration()
+	c.Type = conditionType
+	c.ObservedGeneration = owner.GetGeneration()
 	c.LastTransitionTime = metav1.NewTime(now.Truncate(time.Second))
 	meta.SetStatusCondition(conditions, c)
+}
+
+// HasNewReason reports whether a condition has appeared or has changed its reason. A nil condition is absent.
+func HasNewReason(previous, current *metav1.Condition) bool {
+	if current == nil {
+		return false
+	}
+	return previous == nil || previous.Reason != current.Reason
 }

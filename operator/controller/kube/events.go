@@ -68,8 +68,11 @@ func DiagnosePodRejection(
 	var newest *corev1.Event
 	for i := range list.Items {
 		e := &list.Items[i]
-		if (e.Reason == eventReasonPodCreated || e.Reason == eventReasonPodCreateFailed) && match(e.Message) &&
-			(newest == nil || !eventTime(e).Before(eventTime(newest))) {
+		isPodCreation := e.Reason == eventReasonPodCreated || e.Reason == eventReasonPodCreateFailed
+		if !isPodCreation || !match(e.Message) {
+			continue
+		}
+		if newest == nil || !eventTime(e).Before(eventTime(newest)) {
 			newest = e
 		}
 	}

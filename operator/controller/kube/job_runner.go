@@ -57,7 +57,8 @@ func (r JobRunner) Sync(ctx context.Context, job *batchv1.Job) (*backup.JobState
 		return nil, err
 	}
 	state := jobState(job, pods)
-	if state.Result == nil && (state.Complete || state.Failed) { // the cache may not have the result yet
+	finished := state.Complete || state.Failed
+	if state.Result == nil && finished { // the cache may not have the result yet
 		if pods, err = listJobPods(ctx, r.APIReader, job); err != nil {
 			return nil, err
 		}

@@ -48,7 +48,8 @@ func jobState(job *batchv1.Job, pods []corev1.Pod) *backup.JobState {
 		container := mainContainerState(&pods[i])
 		s.Started = s.Started || container.Running != nil || container.Terminated != nil
 		if exit := container.Terminated; exit != nil && exit.ExitCode == 0 && !succeeded {
-			message, succeeded = exit.Message, true
+			message = exit.Message
+			succeeded = true
 		}
 		if r := jobResultFromPod(&pods[i]); r != nil {
 			s.Result = r
@@ -56,12 +57,16 @@ func jobState(job *batchv1.Job, pods []corev1.Pod) *backup.JobState {
 	}
 	s.Complete = succeeded || trueJobCondition(job, batchv1.JobComplete) != nil
 	if s.Complete {
-		s.Started, s.Result = true, jobResultOrNil(message)
+		s.Started = true
+		s.Result = jobResultOrNil(message)
 	} else if c := trueJobCondition(job, batchv1.JobFailed, batchv1.JobFailureTarget); c != nil {
-		s.Failed, s.FailedReason, s.FailedMessage = true, c.Reason, c.Message
+		s.Failed = true
+		s.FailedReason = c.Reason
+		s.FailedMessage = c.Message
 	}
-	s.Stopped = trueJobCondition(job, batchv1.JobComplete, batchv1.JobFailed) != nil ||
-		succeeded && trueJobCondition(job, batchv1.JobSuspended) != nil && !slices.ContainsFunc(pods, isPodActive)
+	suspendedAfterSuccess := succeeded && trueJobCondition(job, batchv1.JobSuspended) != nil &&
+		!slices.ContainsFunc(pods, isPodActive)
+	s.Stopped = trueJobCondition(job, batchv1.JobComplete, batchv1.JobFailed) != nil || suspendedAfterSuccess
 	return s
 }
 
@@ -88,7 +93,8 @@ func diagnoseJobPods(ctx context.Context, live client.Reader, job *batchv1.Job, 
 	refusal, err := DiagnosePodRejection(ctx, live, job.Namespace, "Job", job.Name, "The pod of Job "+job.Name,
 		func(string) bool { return true })
 	if refusal != "" {
-		s.PodProblemReason, s.PodProblem = v1alpha1.ReasonBackupPodForbidden, refusal
+		s.PodProblemReason = v1alpha1.ReasonBackupPodForbidden
+		s.PodProblem = refusal
 	}
 	return err
 }

@@ -60,7 +60,7 @@ var ErrStaleObservation = errors.New("the object has changed since it was observ
 // IsStaleReadError reports whether an action failed only because an object has changed since it was
 // observed. The next reconcile sees the change, so such a failure is not reported to the user.
 func IsStaleReadError(err error) bool {
-	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrStaleObservation))
+	return apierrors.IsConflict(err) || errors.Is(err, ErrStaleObservation)
 }
 
 // GetOrNil gets the named object from the namespace that the object sibling is in. It returns nil if the

@@ -56,7 +56,8 @@ func (s managedFieldSet) childSet(element string) (child managedFieldSet, ok boo
 // as a whole.
 func (s managedFieldSet) isAtomic() bool {
 	_, itself := s["."]
-	return len(s) == 0 || len(s) == 1 && itself
+	onlyItself := len(s) == 1 && itself
+	return len(s) == 0 || onlyItself
 }
 
 // firstMissingFieldPath returns the path of a field of desired that is not in the set, or "" if there is
@@ -68,7 +69,9 @@ func (s managedFieldSet) firstMissingFieldPath(desired any) string {
 			return ""
 		}
 		for _, name := range slices.Sorted(maps.Keys(w)) {
-			if list, ok := w[name].([]any); w[name] == nil || ok && len(list) == 0 {
+			list, isList := w[name].([]any)
+			isEmptyList := isList && len(list) == 0
+			if w[name] == nil || isEmptyList {
 				continue // managedFields does not list null values or empty lists
 			}
 			child, ok := s.childSet("f:" + name)

@@ -26,7 +26,8 @@ func BackupsNeededByRestores(ctx context.Context, c client.Reader, namespace str
 	if err := c.List(ctx, restores, client.InNamespace(namespace)); err != nil {
 		return nil, fmt.Errorf("list restores: %w", err)
 	}
-	out, artifacts := map[string]bool{}, []string(nil)
+	out := map[string]bool{}
+	var artifacts []string
 	for i := range restores.Items {
 		r := &restores.Items[i]
 		switch s := r.Spec.Source; {

@@ -19,8 +19,11 @@ func GetClusterSecret(
 	ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string,
 ) (s *corev1.Secret, actualName string, err error) {
 	first, err := GetOrNil(ctx, live, c, name, &corev1.Secret{})
-	if err != nil || first != nil && !belongsToOtherCluster(first, c) {
+	if err != nil {
 		return first, name, err
+	}
+	if first != nil && !belongsToOtherCluster(first, c) {
+		return first, name, nil
 	}
 	actualName = resources.FallbackSecretName(c.Name, name)
 	second, err := GetOrNil(ctx, live, c, actualName, &corev1.Secret{})
@@ -50,8 +53,11 @@ func belongsToOtherCluster(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	owner := metav1.GetControllerOf(o)
 	if owner == nil {
 		instance := o.GetLabels()[LabelInstance]
-		return instance != "" && instance != c.Name && o.GetLabels()[LabelManagedBy] == resources.FieldManager &&
-			(o.GetName() == resources.MemberTLSSecretName(instance) || o.GetName() == resources.ClientSecretName(instance))
+		if instance == "" || instance == c.Name || o.GetLabels()[LabelManagedBy] != resources.FieldManager {
+			return false
+		}
+		name := o.GetName()
+		return name == resources.MemberTLSSecretName(instance) || name == resources.ClientSecretName(instance)
 	}
 	return owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name != c.Name
 }

@@ -138,10 +138,12 @@ func childFieldSets(sets []managedFieldSet, element string) []managedFieldSet {
 // latestNonOperatorFieldManager returns the field manager, other than the operator, that most recently wrote to an
 // object.
 func latestNonOperatorFieldManager(live client.Object) string {
-	name, at := "", metav1.Time{}
+	name := ""
+	at := metav1.Time{}
 	for _, entry := range live.GetManagedFields() {
 		if entry.Manager != resources.FieldManager && entry.Subresource == "" && entry.Time != nil && !entry.Time.Before(&at) {
-			name, at = entry.Manager, *entry.Time
+			name = entry.Manager
+			at = *entry.Time
 		}
 	}
 	return strings.TrimSpace(name)

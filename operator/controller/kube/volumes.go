@@ -38,8 +38,11 @@ func ExplainMissingBackupData(ctx context.Context, live client.Reader, b *v1alph
 		return "", nil
 	}
 	pvc, err := GetOrNil(ctx, live, b, to.ClaimName, &corev1.PersistentVolumeClaim{})
-	if err != nil || pvc != nil && pvc.DeletionTimestamp == nil && !b.Status.StartedAt.Before(&pvc.CreationTimestamp) {
+	if err != nil {
 		return "", err
+	}
+	if pvc != nil && pvc.DeletionTimestamp == nil && !b.Status.StartedAt.Before(&pvc.CreationTimestamp) {
+		return "", nil
 	}
 	return fmt.Sprintf("PVC %s was deleted, and the backup with it", to.ClaimName), nil
 }

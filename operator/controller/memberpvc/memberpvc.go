@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
@@ -60,9 +61,11 @@ func List(
 		pvc := &corev1.PersistentVolumeClaim{}
 		err := live.Get(ctx, client.ObjectKey{Namespace: cluster.Namespace, Name: resources.PVCName(cluster.Name, ordinal)}, pvc)
 		switch {
-		case client.IgnoreNotFound(err) != nil:
+		case apierrors.IsNotFound(err):
+			continue
+		case err != nil:
 			return nil, fmt.Errorf("get the PVC of ordinal %d: %w", ordinal, err)
-		case err == nil && (pods[ordinal] != nil || hasOperatorMetadata(pvc)):
+		case pods[ordinal] != nil || hasOperatorMetadata(pvc):
 			out[ordinal] = pvc
 			// A user who pre-created this PVC has probably pre-created the others too, so look up every
 			// possible ordinal.
@@ -102,7 +105,8 @@ func IsRecoveringQuorum(pvc *corev1.PersistentVolumeClaim) bool {
 // ParseRestoreProgressAnnotation parses the annotation that records the progress of a restore on the first member's PVC.
 // It returns nil if there is no valid annotation.
 func ParseRestoreProgressAnnotation(pvc *corev1.PersistentVolumeClaim) *restore.ProgressMarker {
-	text, ok := "", false
+	text := ""
+	ok := false
 	if pvc != nil {
 		text, ok = pvc.Annotations[plan.AnnotationRestore]
 	}

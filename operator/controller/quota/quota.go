@@ -57,7 +57,8 @@ func (p Pressure) SetCondition(all *[]metav1.Condition, object client.Object, no
 	if len(p.RestrictedTenants) > 0 {
 		places = append(places, "under a prefix of keyspace "+list(p.RestrictedTenants))
 	}
-	reason, message := v1alpha1.ReasonQuotaNearlyFull, "at least 80% of the quota is used"
+	reason := v1alpha1.ReasonQuotaNearlyFull
+	message := "at least 80% of the quota is used"
 	switch {
 	case len(places) > 0:
 		reason = v1alpha1.ReasonPrefixRestricted
@@ -80,7 +81,7 @@ func list(names []string) string {
 func EmitWarning(recorder events.EventRecorder, object client.Object, before, after []metav1.Condition) {
 	previous := meta.FindStatusCondition(before, v1alpha1.ConditionQuotaPressure)
 	current := meta.FindStatusCondition(after, v1alpha1.ConditionQuotaPressure)
-	if current != nil && (previous == nil || previous.Reason != current.Reason) {
+	if kube.HasNewReason(previous, current) {
 		recorder.Eventf(object, nil, corev1.EventTypeWarning, current.Reason, "CheckQuota", "%s", current.Message)
 	}
 }
@@ -109,7 +110,8 @@ func (s *Scans) Usage(
 		if u, err := read(); err != nil {
 			ctrl.LoggerFrom(ctx).Error(err, "failed to find out what fills the quota")
 		} else {
-			last.usage, last.succeededAt = u, now
+			last.usage = u
+			last.succeededAt = now
 		}
 		s.record(uid, last)
 	}

@@ -53,7 +53,8 @@ type Store struct {
 
 // Observe reads the state of replication from the members.
 func (s *Store) Observe(ctx context.Context, members member.ReplicaAdmin, endpoints []string) {
-	s.members, s.endpoints = members, endpoints
+	s.members = members
+	s.endpoints = endpoints
 	s.record(members.GetReplica(ctx, endpoints, s.Keyspace))
 	if s.observed != nil && s.observed.BelongsToStandby {
 		s.Spec = nil // only the cluster's owner may redirect or promote it
@@ -68,7 +69,8 @@ func (s *Store) record(r member.Replica, err error) {
 	// later must not make the standby unready.
 	wasFollowing := s.LastStatus != nil && s.LastStatus.Phase == v1alpha1.ReplicaFollowing
 	if r.Phase == v1alpha1.ReplicaFollowing && r.IsStandbyLoading && !wasFollowing {
-		r.Phase, r.Details = v1alpha1.ReplicaLoading, "copying the source's keyspaces"
+		r.Phase = v1alpha1.ReplicaLoading
+		r.Details = "copying the source's keyspaces"
 	}
 	s.observed = &r
 }
@@ -140,8 +142,8 @@ func (s *Store) readSource(ctx context.Context, secrets client.Reader) (member.R
 		Cert: tls[corev1.TLSCertKey], Key: tls[corev1.TLSPrivateKeyKey],
 	}
 	if user != nil {
-		source.Username, source.Password =
-			cmp.Or(string(user[corev1.BasicAuthUsernameKey]), "root"), string(user[corev1.BasicAuthPasswordKey])
+		source.Username = cmp.Or(string(user[corev1.BasicAuthUsernameKey]), "root")
+		source.Password = string(user[corev1.BasicAuthPasswordKey])
 	}
 	source.Tag = plan.Tag(string(s.Object.GetUID()), source, s.Spec.DiscardDataAtRevision)
 	return source, cmp.Or(tlsErr, userErr)
@@ -152,7 +154,10 @@ func (s *Store) readSource(ctx context.Context, secrets client.Reader) (member.R
 func (s *Store) IsReadOnly() bool {
 	r := s.observed
 	if r == nil {
-		return s.LastStatus == nil && s.Spec != nil || s.LastStatus != nil && s.LastStatus.Phase != v1alpha1.ReplicaPromoted
+		if s.LastStatus == nil {
+			return s.Spec != nil
+		}
+		return s.LastStatus.Phase != v1alpha1.ReplicaPromoted
 	}
 	isAboutToStart := r.Phase == v1alpha1.ReplicaNone && r.Revision <= 1 && s.Spec != nil && !s.WantsPromotion()
 	return r.HasSource || r.Fenced || isAboutToStart
@@ -203,6 +208,7 @@ func (s *Store) Report() Report {
 	waiting := func(reason, message string) Report { return Report{kube.FalseCondition(reason, message), true, false} }
 	stalled := func(reason, message string) Report { return Report{kube.FalseCondition(reason, message), true, true} }
 	var refused member.RefusedError
+	wantsPrimary := s.Spec == nil || s.WantsPromotion()
 	switch r := s.observed; {
 	case s.Spec == nil && s.Status() == nil:
 		return Report{}
@@ -235,7 +241,7 @@ func (s *Store) Report() Report {
 		return Report{Condition: kube.TrueCondition(v1alpha1.ReasonReplicaFollowing, r.Details)}
 	case r.Fenced:
 		return stalled(v1alpha1.ReasonReplicaFenced, r.Details+"; to follow the new primary, set spec.replicaOf without promote")
-	case r.Phase == v1alpha1.ReplicaPromoted && (s.Spec == nil || s.WantsPromotion()):
+	case r.Phase == v1alpha1.ReplicaPromoted && wantsPrimary:
 		return Report{Condition: kube.FalseCondition(v1alpha1.ReasonReplicaPromoted, r.Details)}
 	}
 	return waiting(v1alpha1.ReasonReplicaLoading, "waiting to start the replica")

@@ -121,14 +121,16 @@ func (r *Reconciler) jobImage(o *observedRestore, t restore.JobKind) string {
 		resources.ImageWithMinVersion(r.DefaultServerImage, s.Version) != r.DefaultServerImage {
 		return s.Image
 	}
-	if t == restore.LoadKeyspaceJob || t == restore.RollbackJob && o.restore.Spec.Mode == v1alpha1.RestoreNewCluster {
+	rollsBackNewCluster := t == restore.RollbackJob && o.restore.Spec.Mode == v1alpha1.RestoreNewCluster
+	if t == restore.LoadKeyspaceJob || rollsBackNewCluster {
 		return r.DefaultServerImage
 	}
 	return r.memberImage(o.cluster)
 }
 
 func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task restore.JobKind) error {
-	jobs, name := r.newJobBuilder(o), resources.RestoreJobName(o.restore.Name, string(task))
+	jobs := r.newJobBuilder(o)
+	name := resources.RestoreJobName(o.restore.Name, string(task))
 	var err error
 	if jobs.UseMemberResourceRequests, err = r.podRejectedForLowResources(ctx, o, name); err != nil {
 		return err
@@ -244,7 +246,8 @@ func (o *observedRestore) initialProgressMarker(d restore.Decision) restore.Prog
 
 func (r *Reconciler) createFirstMemberPVC(ctx context.Context, o *observedRestore, d restore.Decision) error {
 	m := o.initialProgressMarker(d)
-	m.Phase, m.PhaseStartedAt = d.MarkerPhase, o.plannerState.Now
+	m.Phase = d.MarkerPhase
+	m.PhaseStartedAt = o.plannerState.Now
 	text, err := json.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode the restore marker: %w", err)
@@ -258,7 +261,10 @@ func (r *Reconciler) writeProgressAnnotation(ctx context.Context, o *observedRes
 	if o.plannerState.ProgressMarker != nil {
 		m = *o.plannerState.ProgressMarker
 	}
-	m.Phase, m.PhaseStartedAt, m.RollbackCause, m.NoClientWrites = d.MarkerPhase, o.plannerState.Now, d.RollbackCause, d.NoClientWrites
+	m.Phase = d.MarkerPhase
+	m.PhaseStartedAt = o.plannerState.Now
+	m.RollbackCause = d.RollbackCause
+	m.NoClientWrites = d.NoClientWrites
 	patch, err := memberpvc.RestoreProgressPatch(o.firstMemberPVC, m)
 	if err != nil {
 		return err

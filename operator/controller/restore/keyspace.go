@@ -36,9 +36,11 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 		BootstrapsFromRestore: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name,
 		Deleting:              k.DeletionTimestamp != nil, ReadyMessage: "it has not reported a status yet",
 	}
-	o.plannerState.Keyspace, o.plannerState.KeyspaceNameConfirmed = f, s.ConfirmKeyspaceName != ""
+	o.plannerState.Keyspace = f
+	o.plannerState.KeyspaceNameConfirmed = s.ConfirmKeyspaceName != ""
 	f.RestoreRecorded = completed.ContainsRestore(completed.RequestIDs(k), o.restore)
-	o.plannerState.AlreadyExecuted = f.RestoreRecorded || f.BootstrapsFromRestore && completed.IsKeyspaceBootstrapped(k)
+	bootstrapped := f.BootstrapsFromRestore && completed.IsKeyspaceBootstrapped(k)
+	o.plannerState.AlreadyExecuted = f.RestoreRecorded || bootstrapped
 	// Check whether the PVCs list this restore as already applied. Skip the check for a keyspace's initial
 	// restore (spec.bootstrap), which must run again if the keyspace is recreated.
 	if !f.BootstrapsFromRestore {
@@ -59,14 +61,17 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	// The keyspace is waiting for this restore, so connect with its temporary bootstrap Secret. Do not copy
 	// the keyspace's Ready message, because that message already quotes the status of this restore.
 	if ready.Reason == v1alpha1.ReasonAwaitingRestore {
-		secret, f.ReadyMessage = resources.BootstrapSecretName(k), "it has no Secret yet"
+		secret = resources.BootstrapSecretName(k)
+		f.ReadyMessage = "it has no Secret yet"
 	}
-	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(notReadyReasonsAllowingRestore, ready.Reason) {
+	restorable := ready.Status == metav1.ConditionTrue || slices.Contains(notReadyReasonsAllowingRestore, ready.Reason)
+	if secret == "" || !restorable {
 		return nil
 	}
 	o.keyspaceSecret, err = kube.GetOrNil(ctx, r.APIReader, o.restore, secret, &corev1.Secret{})
 	if o.keyspaceSecret != nil && !kube.IsKeyspaceSecret(o.keyspaceSecret, k) {
-		o.keyspaceSecret, f.ReadyMessage = nil, "Secret "+secret+" does not belong to it"
+		o.keyspaceSecret = nil
+		f.ReadyMessage = "Secret " + secret + " does not belong to it"
 	}
 	f.AcceptsConnections = o.keyspaceSecret != nil && len(o.keyspaceSecret.Data[resources.KeyspaceSecretEndpointKey]) > 0
 	return err

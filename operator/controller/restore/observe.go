@@ -81,7 +81,8 @@ func (r *Reconciler) observe(ctx context.Context, object *v1alpha1.MetaStoreRest
 	}
 	if n := len(object.Status.Steps); n > 0 {
 		last := object.Status.Steps[n-1]
-		o.plannerState.CurrentStep, o.plannerState.StepStartedAt = last.Name, last.StartedAt.Time
+		o.plannerState.CurrentStep = last.Name
+		o.plannerState.StepStartedAt = last.StartedAt.Time
 	}
 	observers := []func(context.Context, *observedRestore) error{
 		r.observePVCs, r.observeCluster, r.observeFirstMemberPVC, r.observeBackupSource, r.observeJobs,
@@ -131,8 +132,9 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedRestore) (er
 		f.DataLost = available.Reason == v1alpha1.ReasonDataLost
 	}
 	replicating := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionReplicating)
-	f.IsReplicating = c.Spec.ReplicaOf != nil ||
-		replicating != nil && replicating.Status != metav1.ConditionUnknown && replicating.Reason != v1alpha1.ReasonReplicaPromoted
+	reportsReplication := replicating != nil && replicating.Status != metav1.ConditionUnknown &&
+		replicating.Reason != v1alpha1.ReasonReplicaPromoted
+	f.IsReplicating = c.Spec.ReplicaOf != nil || reportsReplication
 	o.plannerState.Cluster = f
 	f.RecreatedOnExistingPVCs = !f.HasServedClients && o.clusterIDFromPVCs() != ""
 	f.PVCsTerminating = slices.ContainsFunc(o.memberPVCs, func(pvc *corev1.PersistentVolumeClaim) bool {
@@ -190,8 +192,8 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 		resources.PVCName(o.restore.Spec.ClusterName, memberpvc.FirstMemberOrdinal), &corev1.PersistentVolumeClaim{}); err != nil {
 		return err
 	}
-	o.plannerState.FirstMemberPVCExists, o.plannerState.FirstMemberPVCTerminating =
-		o.firstMemberPVC != nil, o.firstMemberPVC != nil && o.firstMemberPVC.DeletionTimestamp != nil
+	o.plannerState.FirstMemberPVCExists = o.firstMemberPVC != nil
+	o.plannerState.FirstMemberPVCTerminating = o.firstMemberPVC != nil && o.firstMemberPVC.DeletionTimestamp != nil
 	switch m := memberpvc.ParseRestoreProgressAnnotation(o.firstMemberPVC); {
 	case m == nil:
 	case m.RestoreUID == string(o.restore.UID):
@@ -224,8 +226,8 @@ func (r *Reconciler) observeFirstMemberPod(ctx context.Context, o *observedResto
 	if pod == nil || err != nil {
 		return err
 	}
-	o.plannerState.Cluster.FirstMemberStartedAt, o.plannerState.Cluster.FirstMemberHasServedClients =
-		sandboxReadyTime(pod), podWasEverReady(pod)
+	o.plannerState.Cluster.FirstMemberStartedAt = sandboxReadyTime(pod)
+	o.plannerState.Cluster.FirstMemberHasServedClients = podWasEverReady(pod)
 	return nil
 }
 
@@ -312,7 +314,8 @@ func (r *Reconciler) observeJobState(
 	if err != nil {
 		return f, err
 	}
-	f.WaitingForPodStart, f.PodProblem = !observed.Started, observed.PodProblem
+	f.WaitingForPodStart = !observed.Started
+	f.PodProblem = observed.PodProblem
 	f.ImageOutdated = o.cluster != nil && job.Annotations[annotationImage] != r.jobImage(o, task)
 	if _, light := job.Annotations[resources.AnnotationReducedRequests]; light && f.PodProblem != "" {
 		if f.ResourceRequestsTooSmall, err = r.podRejectedForLowResources(ctx, o, job.Name); err != nil {

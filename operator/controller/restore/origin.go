@@ -17,7 +17,8 @@ import (
 // recordOrigin brings the restore's resources.Origin up to date. For a copy, it first deletes any copies of the
 // original's Jobs.
 func (r *Reconciler) recordOrigin(ctx context.Context, object *v1alpha1.MetaStoreRestore) error {
-	origin, finished := resources.OriginOfRestoreCopy(object), kube.RestoreFinished(object)
+	origin := resources.OriginOfRestoreCopy(object)
+	finished := kube.RestoreFinished(object)
 	if _, recorded := object.Annotations[resources.AnnotationOrigin]; finished && !recorded {
 		if err := r.upgradeFinishedRestore(ctx, object); err != nil {
 			return err
@@ -30,7 +31,8 @@ func (r *Reconciler) recordOrigin(ctx context.Context, object *v1alpha1.MetaStor
 	case origin == nil:
 		origin = &resources.Origin{Name: object.Name, UID: object.UID, Request: lastingRequestID(object)}
 		if failed != nil {
-			origin.Outcome, origin.Reason = v1alpha1.ConditionFailed, failed.Reason
+			origin.Outcome = v1alpha1.ConditionFailed
+			origin.Reason = failed.Reason
 		}
 	case !finished:
 		for _, kind := range jobKindsForMode(object.Spec.Mode) {
@@ -40,8 +42,10 @@ func (r *Reconciler) recordOrigin(ctx context.Context, object *v1alpha1.MetaStor
 			}
 		}
 	}
-	if finished && (failed == nil || failed.Reason == v1alpha1.ReasonRestoreAlreadyExecuted) {
-		origin.Outcome, origin.Reason = v1alpha1.ConditionComplete, ""
+	failedToExecute := failed != nil && failed.Reason != v1alpha1.ReasonRestoreAlreadyExecuted
+	if finished && !failedToExecute {
+		origin.Outcome = v1alpha1.ConditionComplete
+		origin.Reason = ""
 	}
 	return kube.RecordOrigin(ctx, r.Client, object, origin)
 }

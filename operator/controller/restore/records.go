@@ -58,7 +58,8 @@ func (r *Reconciler) clusterHasRestoreRecord(
 // observeKeyspaceRestoreRecord asks the members whether a keyspace restore that is about to start was already
 // applied. If they do not respond, the restore waits.
 func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observedRestore) error {
-	w, k := &o.plannerState, o.plannerState.Keyspace
+	w := &o.plannerState
+	k := o.plannerState.Keyspace
 	if _, begun := w.JobsByKind[restore.LoadKeyspaceJob]; begun || w.Finished || w.AlreadyExecuted || k == nil ||
 		k.BootstrapsFromRestore || !k.AcceptsConnections {
 		return nil
@@ -69,7 +70,8 @@ func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observ
 		w.AlreadyExecuted, err = r.clusterHasRestoreRecord(ctx, c, o.restore)
 	}
 	if err != nil {
-		k.AcceptsConnections, k.ReadyMessage = false, "cannot determine whether this restore was already applied: "+err.Error()
+		k.AcceptsConnections = false
+		k.ReadyMessage = "cannot determine whether this restore was already applied: " + err.Error()
 	}
 	return nil
 }

@@ -25,7 +25,9 @@ func (r *Reconciler) observeBackupSource(ctx context.Context, o *observedRestore
 	if s.Source == nil {
 		return nil
 	}
-	o.backupSource.Encryption, o.backupSource.Keyspace, o.backupSource.RecoveryTarget = s.Encryption, s.SourceKeyspace, s.Until
+	o.backupSource.Encryption = s.Encryption
+	o.backupSource.Keyspace = s.SourceKeyspace
+	o.backupSource.RecoveryTarget = s.Until
 	switch from := s.Source; {
 	case from.BackupRef != nil:
 		if err := r.resolveBackupRef(ctx, o, from.BackupRef.Name); err != nil || o.plannerState.MissingObject != nil {
@@ -39,7 +41,8 @@ func (r *Reconciler) observeBackupSource(ctx context.Context, o *observedRestore
 		o.backupSource.Destination = from.Artifact.Destination
 		o.backupSource.Path = resources.PathInDestination(from.Artifact.Destination, from.Artifact.Name)
 	case from.EtcdSnapshot != nil:
-		o.backupSource.Destination, o.backupSource.IsEtcdSnapshot = from.EtcdSnapshot.Destination, true
+		o.backupSource.Destination = from.EtcdSnapshot.Destination
+		o.backupSource.IsEtcdSnapshot = true
 		o.backupSource.Path = resources.PathInDestination(from.EtcdSnapshot.Destination, from.EtcdSnapshot.File)
 	}
 	if s.Mode == v1alpha1.RestoreInPlace && !ptr.Deref(s.AllowForeignCluster, false) && !o.backupSource.IsEtcdSnapshot && o.cluster != nil {
@@ -118,7 +121,8 @@ func checkLatestRecoveryPoint(job *batchv1.Job, found *v1alpha1.Moment) *restore
 // setBackupSource sets the restore's source to the given artifact path, with the destination and encryption
 // settings from the spec that created the artifact.
 func (o *observedRestore) setBackupSource(artifact string, spec *v1alpha1.MetaStoreBackupSpec) {
-	o.backupSource.Destination, o.backupSource.Path = spec.Destination, artifact
+	o.backupSource.Destination = spec.Destination
+	o.backupSource.Path = artifact
 	o.backupSource.Encryption = cmp.Or(o.backupSource.Encryption, spec.Encryption)
 	if o.restore.Spec.Mode == v1alpha1.RestoreKeyspace {
 		o.backupSource.Keyspace = sourceKeyspaceName(o, spec)
@@ -131,8 +135,10 @@ func (o *observedRestore) setBackupSource(artifact string, spec *v1alpha1.MetaSt
 // revision.
 func (o *observedRestore) sourcePinnedToVerifiedTime(image string) resources.RestoreSource {
 	s := o.backupSource
-	if s.RecoveryTarget != nil && o.recoveryPoint != nil &&
-		(s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.ImageSupportingTimeAndRevisionTarget == image) {
+	if s.RecoveryTarget == nil || o.recoveryPoint == nil {
+		return s
+	}
+	if s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.ImageSupportingTimeAndRevisionTarget == image {
 		s.RecoveryTarget = s.RecoveryTarget.DeepCopy()
 		s.RecoveryTarget.Time = o.recoveryPoint.Time.UTC().Format(time.RFC3339Nano)
 	}

@@ -80,10 +80,12 @@ func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d re
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
-		reason, message = v1alpha1.ReasonActionFailed, fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
+		reason = v1alpha1.ReasonActionFailed
+		message = fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
-	stalled := d.Outcome == restore.OutcomeFailed && !d.IsSkipped() || d.IsWaitOverdue(o.plannerState.Now) ||
-		apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
+	failed := d.Outcome == restore.OutcomeFailed && !d.IsSkipped()
+	rejected := apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
+	stalled := failed || d.IsWaitOverdue(o.plannerState.Now) || rejected
 	ready := kube.FalseCondition(reason, message)
 	if d.Outcome == restore.OutcomeComplete || d.IsSkipped() {
 		ready = kube.TrueCondition(reason, message)
@@ -107,10 +109,10 @@ func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d re
 // emitStatusEvents emits an event when a restore completes, and a Warning event when it becomes stalled.
 func (r *Reconciler) emitStatusEvents(o *observedRestore, updated *v1alpha1.MetaStoreRestore) {
 	ready := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	before, after := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled),
-		meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
+	before := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled)
+	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
 	switch {
-	case after != nil && (before == nil || before.Reason != after.Reason):
+	case kube.HasNewReason(before, after):
 		r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)
 	case ready.Status == metav1.ConditionTrue:
 		r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeNormal, ready.Reason, "Complete", "%s", ready.Message)

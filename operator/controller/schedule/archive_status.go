@@ -36,7 +36,9 @@ func newArchiveStatusReport(
 		return archiveStatusReport{}
 	}
 	status := v1alpha1.ChangesStatus{Artifact: resources.ArchivePath(s), Location: resources.ArchiveURL(s)}
-	if old := s.Status.Changes; old != nil && (old.Location == status.Location || s.Spec.Changes == nil) {
+	old := s.Status.Changes
+	relocated := old != nil && old.Location != status.Location && s.Spec.Changes != nil
+	if old != nil && !relocated {
 		status = *old.DeepCopy()
 	}
 	if progress != nil {
@@ -63,16 +65,22 @@ func (c archiveStatusReport) writeToScheduleStatus(s *v1alpha1.MetaStoreBackupSc
 // archive is no longer in use.
 func (r *Reconciler) emitArchiveEvents(s, updated *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 	condition := meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent)
-	if v.State == backup.ArchiveDegraded && (condition == nil || condition.Reason != v.Reason) {
+	alreadyReported := condition != nil && condition.Reason == v.Reason
+	if v.State == backup.ArchiveDegraded && !alreadyReported {
 		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, v.Reason, v1alpha1.ConditionChangesCurrent, "%s", v.Message)
 	}
 	before, after := s.Status.Changes, updated.Status.Changes
-	if after != nil && after.LastGap != nil && (before == nil || !after.LastGap.Equal(before.LastGap)) {
+	hasGap := after != nil && after.LastGap != nil
+	sameGap := hasGap && before != nil && after.LastGap.Equal(before.LastGap)
+	if hasGap && !sameGap {
 		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, "ChangesGap", v1alpha1.ConditionChangesCurrent,
 			"The change archive has a gap before %s, and points in the gap cannot be restored; taking an immediate backup",
 			after.LastGap.UTC().Format(time.RFC3339))
 	}
-	if before != nil && (after == nil || after.Location != before.Location) {
+	if before == nil {
+		return
+	}
+	if after == nil || after.Location != before.Location {
 		r.emitArchiveRetainedEvent(s)
 	}
 }

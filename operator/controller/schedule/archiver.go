@@ -88,7 +88,8 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 		return a, err
 	}
 	if w.DeploymentExists = d != nil && deploymentBelongsToSchedule(d, s); w.DeploymentExists {
-		a.liveDeployment, w.DeploymentTerminating = d, d.DeletionTimestamp != nil
+		a.liveDeployment = d
+		w.DeploymentTerminating = d.DeletionTimestamp != nil
 	}
 	if !w.ArchivingEnabled || w.ScheduleSuspended {
 		return a, nil
@@ -113,7 +114,8 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	// Someone has paused the Deployment's rollout, so the archiver pod still runs with an outdated pod
 	// template.
 	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas {
-		w.OutputConfigOutdated, w.WaitReason = true, &backup.WaitReason{
+		w.OutputConfigOutdated = true
+		w.WaitReason = &backup.WaitReason{
 			Reason: v1alpha1.ReasonArchiverRolloutPaused, Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name),
 		}
 	}
@@ -137,7 +139,8 @@ func deploymentBelongsToSchedule(d *appsv1.Deployment, s *v1alpha1.MetaStoreBack
 // observeArchiverInputs looks up the PVC, the Secrets and the member endpoints that the change archiver
 // needs, and builds its desired Deployment.
 func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver) (err error) {
-	w, spec := &a.plannerState, &s.Spec.Template.Spec
+	w := &a.plannerState
+	spec := &s.Spec.Template.Spec
 	search := inputs.BackupPodInputsRequest{
 		CachedReader: r.Client, APIReader: r.APIReader, Owner: s, Spec: spec, SpecFieldPath: "spec.template.spec", ForArchiver: true,
 	}
@@ -150,13 +153,15 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 	if err != nil {
 		return err
 	}
-	w.WaitReason, w.DestinationPVCMissing = found.WaitReason, found.PVCNeedsCreation
+	w.WaitReason = found.WaitReason
+	w.DestinationPVCMissing = found.PVCNeedsCreation
 	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{
 		Schedule: s, AgeRecipientsHash: found.AgeRecipientsHash,
 	}.WritesSameArchiveAs(a.liveDeployment)
 	w.MustStopArchiver = w.WaitReason != nil && slices.Contains(archiverStopReasons, w.WaitReason.Reason)
 	if pvc := found.DestinationPVC; pvc != nil && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
-		w.MustStopArchiver, w.WaitReason = true, &backup.WaitReason{Reason: v1alpha1.ReasonArchiverPVCExclusive, Message: fmt.Sprintf(
+		w.MustStopArchiver = true
+		w.WaitReason = &backup.WaitReason{Reason: v1alpha1.ReasonArchiverPVCExclusive, Message: fmt.Sprintf(
 			"PersistentVolumeClaim %s is ReadWriteOncePod, "+
 				"so backups and restores could not share it with the archiver pod; use another PVC", pvc.Name)}
 	}

@@ -80,8 +80,10 @@ func (r *Reconciler) findArchiverPod(ctx context.Context, s *v1alpha1.MetaStoreB
 	for i := range list.Items {
 		p := &list.Items[i]
 		ended := p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed || p.Status.Phase == corev1.PodSucceeded
-		if !ended && p.Annotations[resources.AnnotationArchiveURL] == resources.ArchiveURL(s) &&
-			(newest == nil || newest.CreationTimestamp.Before(&p.CreationTimestamp)) {
+		if ended || p.Annotations[resources.AnnotationArchiveURL] != resources.ArchiveURL(s) {
+			continue
+		}
+		if newest == nil || newest.CreationTimestamp.Before(&p.CreationTimestamp) {
 			newest = p
 		}
 	}

@@ -108,7 +108,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{RequeueAfter: changes.requeueAfter}, nil
 	}
 	if c := changes.status; c != nil && c.LastGap != nil {
-		w.LastArchiveGapAt, w.LastGapBackupName = c.LastGap.Time, c.GapBackup
+		w.LastArchiveGapAt = c.LastGap.Time
+		w.LastGapBackupName = c.GapBackup
 	}
 	d, err := r.planNextStep(ctx, s, &w)
 	if err != nil {

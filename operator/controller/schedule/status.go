@@ -182,16 +182,21 @@ func (r *Reconciler) recordLastSuccessfulBackup(
 		return fmt.Errorf("list backups: %w", err)
 	}
 	if last := status.LastSuccessfulTime; last != nil && last.After(now) {
-		status.LastSuccessfulTime, status.LastSuccessfulBackup = nil, ""
+		status.LastSuccessfulTime = nil
+		status.LastSuccessfulBackup = ""
 	}
 	for i := range list.Items {
 		b := &list.Items[i]
 		at := b.Status.CompletedAt
-		if kube.BackupOutcome(b) != backup.OutcomeComplete || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) ||
-			at == nil || at.After(now) || status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
+		complete := kube.BackupOutcome(b) == backup.OutcomeComplete
+		if !complete || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) || at == nil || at.After(now) {
 			continue
 		}
-		status.LastSuccessfulTime, status.LastSuccessfulBackup = at.DeepCopy(), b.Name
+		if status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
+			continue
+		}
+		status.LastSuccessfulTime = at.DeepCopy()
+		status.LastSuccessfulBackup = b.Name
 	}
 	return nil
 }
@@ -212,10 +217,15 @@ func (r *Reconciler) patchStatus(ctx context.Context, s, updated *v1alpha1.MetaS
 	}
 	r.emitArchiveEvents(s, updated, changes.health)
 	for _, t := range []string{v1alpha1.ConditionStalled, v1alpha1.ConditionBackupCurrent} {
-		before, after := meta.FindStatusCondition(s.Status.Conditions, t), meta.FindStatusCondition(updated.Status.Conditions, t)
-		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) ||
-			after.Reason == v1alpha1.ReasonClusterChanged)
-		if bad && (before == nil || before.Status != after.Status || before.Reason != after.Reason) {
+		before := meta.FindStatusCondition(s.Status.Conditions, t)
+		after := meta.FindStatusCondition(updated.Status.Conditions, t)
+		if after == nil {
+			continue
+		}
+		abnormal := (after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled)
+		isProblem := abnormal || after.Reason == v1alpha1.ReasonClusterChanged
+		changed := before == nil || before.Status != after.Status || before.Reason != after.Reason
+		if isProblem && changed {
 			r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, after.Reason, t, "%s", after.Message)
 		}
 	}
