@@ -28,11 +28,19 @@ func ResolveNodeArchitectures(configured, current []string, user *v1alpha1.PodTe
 		return configured
 	case len(current) > 0:
 		return current
-	case user != nil && user.Spec != nil &&
-		(len(user.Spec.NodeSelector) > 0 || user.Spec.Affinity != nil && user.Spec.Affinity.NodeAffinity != nil):
+	case selectsNodes(user):
 		return nil
 	}
 	return []string{runtime.GOARCH}
+}
+
+// selectsNodes reports whether the user's pod template, which may be nil, has a node selector or node affinity.
+func selectsNodes(user *v1alpha1.PodTemplateOverlay) bool {
+	if user == nil || user.Spec == nil {
+		return false
+	}
+	hasNodeAffinity := user.Spec.Affinity != nil && user.Spec.Affinity.NodeAffinity != nil
+	return len(user.Spec.NodeSelector) > 0 || hasNodeAffinity
 }
 
 // JobNodeArchitectures returns the node architectures for a cluster's Jobs and archivers. An empty result

@@ -83,7 +83,9 @@ func ArchiveURL(s *v1alpha1.MetaStoreBackupSchedule) string {
 // Deployment builds the archiver's Deployment. It uses the Recreate strategy, because the old and the new pod
 // may need the same volume.
 func (a ArchiverBuilder) Deployment() *appsv1.Deployment {
-	s, yes, one := a.Schedule, true, int32(1)
+	s := a.Schedule
+	yes := true
+	one := int32(1)
 	labels := mergeMaps(CommonLabels(backupInstanceLabel(s.Namespace, &s.Spec.Template.Spec)), ArchiverLabels(s.Name))
 	j := a.toJobBuilder()
 	pod := corev1.PodTemplateSpec{
@@ -122,8 +124,10 @@ func (a ArchiverBuilder) Deployment() *appsv1.Deployment {
 // toJobBuilder returns a JobBuilder with the archiver's settings, so that the archiver's pod is built by the
 // same code as the pods of backup Jobs.
 func (a ArchiverBuilder) toJobBuilder() JobBuilder {
-	t, changes := &a.Schedule.Spec.Template.Spec, a.Schedule.Spec.Changes
-	everySeconds, keepDays := v1alpha1.DefaultChangesEverySeconds, v1alpha1.DefaultChangesKeepDays
+	t := &a.Schedule.Spec.Template.Spec
+	changes := a.Schedule.Spec.Changes
+	everySeconds := v1alpha1.DefaultChangesEverySeconds
+	keepDays := v1alpha1.DefaultChangesKeepDays
 	overrideInt32(&everySeconds, changes.EverySeconds)
 	overrideInt32(&keepDays, changes.KeepDays)
 	options := PodFragment{Args: []string{
@@ -139,7 +143,8 @@ func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 			Merge(members.PodFragment(t.ClusterRef.Name), options, EncryptionFragment(t.Encryption, true, false)),
 	}
 	if a.Cluster != nil {
-		j.PullPolicy, j.PodOverlay = a.Cluster.Spec.ImagePullPolicy, a.Cluster.Spec.PodTemplate
+		j.PullPolicy = a.Cluster.Spec.ImagePullPolicy
+		j.PodOverlay = a.Cluster.Spec.PodTemplate
 	}
 	return j
 }
@@ -153,11 +158,14 @@ func longRunningPodSpec(j JobBuilder) corev1.PodSpec {
 	pod.Tolerations = withLostNodeTolerations(pod.Tolerations)
 	c := &pod.Containers[0]
 	c.Args = slices.Concat(j.Command, j.PodFragment.Args)
-	pod.Volumes, c.VolumeMounts = j.PodFragment.Volumes, j.PodFragment.VolumeMounts
+	pod.Volumes = j.PodFragment.Volumes
+	c.VolumeMounts = j.PodFragment.VolumeMounts
 	c.Env = slices.DeleteFunc(c.Env, func(e corev1.EnvVar) bool { return e.Value == scratchMountPath })
 	c.Ports = []corev1.ContainerPort{{Name: archiverPortName, ContainerPort: ArchiverStatusPort, Protocol: corev1.ProtocolTCP}}
-	c.TerminationMessagePath, c.TerminationMessagePolicy = "", corev1.TerminationMessageFallbackToLogsOnError
-	c.LivenessProbe, c.ReadinessProbe = archiverProbe(), archiverProbe()
+	c.TerminationMessagePath = ""
+	c.TerminationMessagePolicy = corev1.TerminationMessageFallbackToLogsOnError
+	c.LivenessProbe = archiverProbe()
+	c.ReadinessProbe = archiverProbe()
 	return pod
 }
 
@@ -173,7 +181,8 @@ func archiverProbe() *corev1.Probe {
 // withLostNodeTolerations adds tolerations for the not-ready and unreachable node taints that expire after
 // lostNodeTolerationSeconds. It skips a taint that the user's tolerations already cover.
 func withLostNodeTolerations(user []corev1.Toleration) []corev1.Toleration {
-	out, seconds := slices.Clone(user), lostNodeTolerationSeconds
+	out := slices.Clone(user)
+	seconds := lostNodeTolerationSeconds
 	for _, taint := range []string{corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable} {
 		if !slices.ContainsFunc(user, func(t corev1.Toleration) bool { return t.Key == taint || t.Key == "" }) {
 			out = append(out, corev1.Toleration{

@@ -71,7 +71,8 @@ func (m MemberConnection) tlsFragment() PodFragment {
 	args := []string{"--cacert=" + clientTLSMountPath + "/" + caKey}
 	switch {
 	case m.UseAdminCert:
-		cert, key := RoleAdmin.CertDataKey(), RoleAdmin.PrivateKeyDataKey()
+		cert := RoleAdmin.CertDataKey()
+		key := RoleAdmin.PrivateKeyDataKey()
 		sources = append(sources, secretProjection(m.CASecretName, cert, key))
 		args = append(args, "--cert="+clientTLSMountPath+"/"+cert, "--key="+clientTLSMountPath+"/"+key)
 	case m.ClientCertSecretName != "":
@@ -166,10 +167,13 @@ func NewBackupJob(
 		options.Args[1] = "--verify=restore-test"
 	}
 	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
-	j.Name, j.Command = BackupJobName(b.Name), []string{"backup", "take", BackupArtifactPath(b)}
+	j.Name = BackupJobName(b.Name)
+	j.Command = []string{"backup", "take", BackupArtifactPath(b)}
 	j.PodFragment = DestinationFragment(s.Destination, "--to", AccessWrite).
 		Merge(m.PodFragment(b.Spec.ClusterRef.Name), options, EncryptionFragment(s.Encryption, true, test))
-	j.Resources, j.DeadlineSeconds, j.BackoffLimit = s.Resources, deadlineSeconds, defaultBackupBackoffLimit
+	j.Resources = s.Resources
+	j.DeadlineSeconds = deadlineSeconds
+	j.BackoffLimit = defaultBackupBackoffLimit
 	if s.BackoffLimit != nil {
 		j.BackoffLimit = *s.BackoffLimit
 	}
@@ -183,10 +187,13 @@ func NewBackupVerificationJob(
 	architectures []string, deadlineSeconds int64,
 ) *batchv1.Job {
 	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
-	j.Name, j.Command = BackupJobName(b.Name), []string{"backup", "verify", BackupArtifactPath(b)}
+	j.Name = BackupJobName(b.Name)
+	j.Command = []string{"backup", "verify", BackupArtifactPath(b)}
 	j.PodFragment = DestinationFragment(b.Spec.Destination, "--from", AccessRead).
 		Merge(PodFragment{Args: []string{"--scratch=" + scratchMountPath}})
-	j.Resources, j.DeadlineSeconds, j.BackoffLimit = b.Spec.Resources, deadlineSeconds, defaultBackupBackoffLimit
+	j.Resources = b.Spec.Resources
+	j.DeadlineSeconds = deadlineSeconds
+	j.BackoffLimit = defaultBackupBackoffLimit
 	return j.Build()
 }
 
@@ -199,7 +206,8 @@ func NewBackupDeletionJob(
 	architectures []string, incompleteOnly bool,
 ) *batchv1.Job {
 	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
-	j.Name, j.Command = BackupDeletionJobName(b.Name), []string{"backup", "delete", BackupArtifactPath(b)}
+	j.Name = BackupDeletionJobName(b.Name)
+	j.Command = []string{"backup", "delete", BackupArtifactPath(b)}
 	j.PodFragment = DestinationFragment(b.Spec.Destination, "--from", AccessWrite)
 	if cluster != nil && !HasUniqueArtifactPath(b) {
 		j.PodFragment = j.PodFragment.Merge(PodFragment{Args: []string{"--cluster-id=" + cluster.Status.ClusterID}})
@@ -207,7 +215,9 @@ func NewBackupDeletionJob(
 	if incompleteOnly {
 		j.PodFragment = j.PodFragment.Merge(PodFragment{Args: []string{"--incomplete"}})
 	}
-	j.Resources, j.DeadlineSeconds, j.BackoffLimit = b.Spec.Resources, deleteJobDeadlineSeconds, deleteJobBackoffLimit
+	j.Resources = b.Spec.Resources
+	j.DeadlineSeconds = deleteJobDeadlineSeconds
+	j.BackoffLimit = deleteJobBackoffLimit
 	return j.Build()
 }
 
@@ -248,7 +258,8 @@ func newBackupJobBuilder(
 		},
 	}
 	if cluster != nil {
-		j.PullPolicy, j.PodOverlay = cluster.Spec.ImagePullPolicy, cluster.Spec.PodTemplate
+		j.PullPolicy = cluster.Spec.ImagePullPolicy
+		j.PodOverlay = cluster.Spec.PodTemplate
 	}
 	return j
 }

@@ -38,9 +38,12 @@ type PodFragment struct {
 // Merge returns a fragment with the arguments, environment variables and volumes of p and all others.
 func (p PodFragment) Merge(others ...PodFragment) PodFragment {
 	for _, o := range others {
-		p.Args, p.Env = append(p.Args, o.Args...), append(p.Env, o.Env...)
-		p.Volumes, p.VolumeMounts = append(p.Volumes, o.Volumes...), append(p.VolumeMounts, o.VolumeMounts...)
-		p.ServiceAccountName, p.UsesSharedPVC = cmp.Or(p.ServiceAccountName, o.ServiceAccountName), p.UsesSharedPVC || o.UsesSharedPVC
+		p.Args = append(p.Args, o.Args...)
+		p.Env = append(p.Env, o.Env...)
+		p.Volumes = append(p.Volumes, o.Volumes...)
+		p.VolumeMounts = append(p.VolumeMounts, o.VolumeMounts...)
+		p.ServiceAccountName = cmp.Or(p.ServiceAccountName, o.ServiceAccountName)
+		p.UsesSharedPVC = p.UsesSharedPVC || o.UsesSharedPVC
 	}
 	return p
 }
@@ -155,7 +158,8 @@ func bucketURL(s *v1alpha1.ObjectStoreDestination) string {
 // EncryptionFragment returns the arguments and the Secret volume with which a Job encrypts or decrypts a
 // backup.
 func EncryptionFragment(e *v1alpha1.BackupEncryption, encrypt, decrypt bool) PodFragment {
-	if e == nil || !encrypt && !decrypt {
+	needsKeys := encrypt || decrypt
+	if e == nil || !needsKeys {
 		return PodFragment{}
 	}
 	parts := secretMountFragment(ageKeysVolumeName, e.SecretRef.Name, ageKeysMountPath)

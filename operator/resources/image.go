@@ -22,10 +22,12 @@ func MemberImage(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string
 		if ownPinned || ownTag != "" {
 			return spec.Image
 		}
-		repository, pinned = own, false
+		repository = own
+		pinned = false
 	}
 	if spec.Version != "" && spec.Version != tag {
-		tag, pinned = spec.Version, false
+		tag = spec.Version
+		pinned = false
 	}
 	switch {
 	case pinned:

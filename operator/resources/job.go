@@ -127,7 +127,8 @@ func (j JobBuilder) podSpec() corev1.PodSpec {
 		user.NodeSelector = mergeMaps(s.NodeSelector, user.NodeSelector)
 		user.Tolerations = slices.Concat(user.Tolerations, s.Tolerations)
 	}
-	no, grace := false, terminationGraceSeconds
+	no := false
+	grace := terminationGraceSeconds
 	security := podSecurityContext(user.SecurityContext, j.UIDPolicy)
 	if j.PodFragment.UsesSharedPVC && security.SELinuxOptions == nil && j.UIDPolicy == OperatorAssignsUIDs {
 		security.SELinuxOptions = sharedSELinuxLabel()

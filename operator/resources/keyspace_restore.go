@@ -42,7 +42,9 @@ func (b RestoreJobBuilder) KeyspaceRestoreJob(name string, s RestoreSource, secr
 func keyspaceConnectionFragment(secret *corev1.Secret) PodFragment {
 	m := MemberConnection{Endpoints: []string{"$(" + keyspaceEndpointEnvVar + ")"}}
 	if len(secret.Data[corev1.TLSCertKey]) > 0 { // client TLS is enabled
-		m.CASecretName, m.CACertDataKey, m.ClientCertSecretName = secret.Name, KeyspaceSecretCABundleKey, secret.Name
+		m.CASecretName = secret.Name
+		m.CACertDataKey = KeyspaceSecretCABundleKey
+		m.ClientCertSecretName = secret.Name
 	}
 	return m.PodFragment("").
 		Merge(PodFragment{Env: []corev1.EnvVar{envVarFromSecret(keyspaceEndpointEnvVar, secret.Name, KeyspaceSecretEndpointKey, false)}})

@@ -64,7 +64,9 @@ func (b Builder) keyspaceEndpointSlice(
 	// Mark the slice as headless so that kube-proxy ignores it. kube-proxy cannot route one Service to the
 	// address of another Service.
 	meta.Labels[corev1.IsHeadlessService] = ""
-	port, protocol, ready := int32(ClientPort), corev1.ProtocolTCP, true
+	port := int32(ClientPort)
+	protocol := corev1.ProtocolTCP
+	ready := true
 	portName := "client"
 	s := &discoveryv1.EndpointSlice{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "discovery.k8s.io/v1", Kind: "EndpointSlice"},
@@ -97,7 +99,8 @@ func (b Builder) KeyspaceEndpoints(all []*discoveryv1.EndpointSlice) *corev1.End
 		return nil
 	}
 	meta := b.objectMeta(KeyspacesServiceName(b.cluster.Name))
-	meta.Labels[corev1.IsHeadlessService], meta.Labels[discoveryv1.LabelSkipMirror] = "", "true"
+	meta.Labels[corev1.IsHeadlessService] = ""
+	meta.Labels[discoveryv1.LabelSkipMirror] = "true"
 	return &corev1.Endpoints{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Endpoints"}, ObjectMeta: meta,
 		Subsets: []corev1.EndpointSubset{{

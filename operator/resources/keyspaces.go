@@ -87,7 +87,10 @@ func domainContainsMemberDNSNames(c *v1alpha1.MetaStoreCluster, extraDomain, dom
 // config file.
 func (b Builder) unknownHostEnvVars() []corev1.EnvVar {
 	k := b.cluster.Spec.Keyspaces
-	if k == nil || len(b.keyspaceDomains) == 0 || !k.RejectUnknownHosts && len(k.DefaultHosts) == 0 {
+	if k == nil || len(b.keyspaceDomains) == 0 {
+		return nil
+	}
+	if !k.RejectUnknownHosts && len(k.DefaultHosts) == 0 {
 		return nil
 	}
 	hosts := append(memberDNSNames(b.cluster, RoleClient, b.clusterDomain), k.DefaultHosts...)

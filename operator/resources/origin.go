@@ -56,7 +56,8 @@ func OriginOfCopy(o metav1.Object, observed bool) *Origin {
 	origin := &Origin{}
 	if !recorded || json.Unmarshal([]byte(text), origin) != nil {
 		// Older operators recorded no Origin, so only Velero's label reveals a copy of their objects.
-		if !observed && (recorded || o.GetLabels()[labelVeleroRestore] != "") {
+		looksCopied := recorded || o.GetLabels()[labelVeleroRestore] != ""
+		if !observed && looksCopied {
 			return &Origin{Name: o.GetName()}
 		}
 		return nil
@@ -80,8 +81,11 @@ func OriginOfBackupCopy(b *v1alpha1.MetaStoreBackup) *Origin {
 		return nil
 	}
 	directory := backupDirectory(b, origin.Namespace)
-	if len(validation.IsDNS1123Label(origin.Namespace)) > 0 || !uidPattern.MatchString(string(origin.UID)) ||
-		origin.Artifact != directory && origin.Artifact != directory+artifactID(origin.UID) {
+	wellFormed := len(validation.IsDNS1123Label(origin.Namespace)) == 0 && uidPattern.MatchString(string(origin.UID))
+	if !wellFormed {
+		return &Origin{Name: b.Name}
+	}
+	if origin.Artifact != directory && origin.Artifact != directory+artifactID(origin.UID) {
 		return &Origin{Name: b.Name}
 	}
 	return origin

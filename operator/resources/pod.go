@@ -92,7 +92,8 @@ func (b Builder) memberContainer() corev1.Container {
 	if len(b.serverConfig) > 0 {
 		// The settings take effect through the config file, where the server ignores unknown keys. Repeating
 		// them as flags makes every server version reject those. Its message reaches the pod's status.
-		c.Args, c.TerminationMessagePolicy = b.serverConfig.Args(), corev1.TerminationMessageFallbackToLogsOnError
+		c.Args = b.serverConfig.Args()
+		c.TerminationMessagePolicy = corev1.TerminationMessageFallbackToLogsOnError
 	}
 	if r := b.cluster.Spec.Resources; r != nil {
 		c.Resources = corev1.ResourceRequirements{Requests: r.Requests, Limits: r.Limits}
@@ -138,7 +139,10 @@ func (b Builder) httpProbe(path string, periodSeconds, timeoutSeconds, failures 
 }
 
 func podSecurityContext(user *v1alpha1.PodSecurityOverlay, uidPolicy UIDPolicy) *corev1.PodSecurityContext {
-	yes, runAsUser, runAsGroup, fsGroup := true, defaultNonRootUID, defaultNonRootUID, defaultNonRootUID
+	yes := true
+	runAsUser := defaultNonRootUID
+	runAsGroup := defaultNonRootUID
+	fsGroup := defaultNonRootUID
 	// Changing the ownership of all files on every start would delay a member with a large volume by minutes.
 	change := corev1.FSGroupChangeOnRootMismatch
 	out := &corev1.PodSecurityContext{
@@ -146,7 +150,9 @@ func podSecurityContext(user *v1alpha1.PodSecurityOverlay, uidPolicy UIDPolicy) 
 		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
 	if uidPolicy == OperatorAssignsUIDs {
-		out.RunAsUser, out.RunAsGroup, out.FSGroup = &runAsUser, &runAsGroup, &fsGroup
+		out.RunAsUser = &runAsUser
+		out.RunAsGroup = &runAsGroup
+		out.FSGroup = &fsGroup
 	}
 	if user == nil {
 		return out

@@ -120,7 +120,8 @@ func (b Builder) WithTLSSecretName(secret string) Builder {
 // WithKeyspaceDomains returns a copy of the builder that configures the members to serve keyspaces under
 // these DNS domains; see KeyspaceDomains. clusterDomain is the DNS domain of the Kubernetes cluster.
 func (b Builder) WithKeyspaceDomains(domains []string, clusterDomain string) Builder {
-	b.keyspaceDomains, b.clusterDomain = domains, clusterDomain
+	b.keyspaceDomains = domains
+	b.clusterDomain = clusterDomain
 	return b
 }
 

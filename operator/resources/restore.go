@@ -167,15 +167,19 @@ func (b RestoreJobBuilder) FinishRestoreJob(name string, memberSecurityContext *
 // pod gets sharedSELinuxLabel.
 func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 	if running != nil {
-		pod.RunAsUser, pod.RunAsGroup, pod.FSGroup = running.RunAsUser, running.RunAsGroup, running.FSGroup
+		pod.RunAsUser = running.RunAsUser
+		pod.RunAsGroup = running.RunAsGroup
+		pod.FSGroup = running.FSGroup
 	}
 	if running != nil && running.SELinuxOptions != nil {
-		pod.SELinuxOptions, pod.SELinuxChangePolicy = running.SELinuxOptions, running.SELinuxChangePolicy
+		pod.SELinuxOptions = running.SELinuxOptions
+		pod.SELinuxChangePolicy = running.SELinuxChangePolicy
 		return
 	}
 	// Relabel the files, because an SELinux mount option would conflict with the running pod's mount.
 	recursive := corev1.SELinuxChangePolicyRecursive
-	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedSELinuxLabel(), &recursive
+	pod.SELinuxOptions = sharedSELinuxLabel()
+	pod.SELinuxChangePolicy = &recursive
 }
 
 // FirstMemberPVC builds the first member's PVC for a restore, as the StatefulSet controller would create it.
@@ -183,7 +187,8 @@ func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 // token.
 func (b Builder) FirstMemberPVC(annotations map[string]string) *corev1.PersistentVolumeClaim {
 	pvc := b.pvcTemplate()
-	pvc.Name, pvc.Namespace = PVCName(b.cluster.Name, firstMemberOrdinal), b.cluster.Namespace
+	pvc.Name = PVCName(b.cluster.Name, firstMemberOrdinal)
+	pvc.Namespace = b.cluster.Namespace
 	pvc.Annotations = mergeMaps(MissingArgoCDAnnotations(nil), annotations)
 	return &pvc
 }
@@ -283,7 +288,8 @@ func (b RestoreJobBuilder) withReducedRequests(job *batchv1.Job) *batchv1.Job {
 		return job
 	}
 	r := &job.Spec.Template.Spec.Containers[0].Resources
-	requests, limits := corev1.ResourceList{}, corev1.ResourceList{}
+	requests := corev1.ResourceList{}
+	limits := corev1.ResourceList{}
 	for name, maxRequest := range reducedResourceRequests {
 		limit, limited := r.Limits[name]
 		if limited {

@@ -20,7 +20,8 @@ const (
 // WithServerConfig returns a builder whose pods have these settings instead of those in spec.server.config. Its
 // ConfigMap also has files for the others, so that a restarted container keeps the settings of its pod.
 func (b Builder) WithServerConfig(settings serverconfig.Settings, others ...serverconfig.Settings) Builder {
-	b.serverConfig, b.otherServerConfigs = settings, others
+	b.serverConfig = settings
+	b.otherServerConfigs = others
 	return b
 }
 

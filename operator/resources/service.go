@@ -51,7 +51,8 @@ func servicePort(name string, port int32) corev1.ServicePort {
 // Members are unready while there is no quorum, so unready pods are protected too, unless minAvailable is 0.
 // No eviction is allowed while a member's data would be lost with its pod.
 func (b Builder) PodDisruptionBudget(minAvailable int, excluded []int, dataAtRisk bool) *policyv1.PodDisruptionBudget {
-	available, policy := intstr.FromInt32(int32(minAvailable)), policyv1.IfHealthyBudget
+	available := intstr.FromInt32(int32(minAvailable))
+	policy := policyv1.IfHealthyBudget
 	spec := policyv1.PodDisruptionBudgetSpec{
 		MinAvailable:               &available,
 		Selector:                   &metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)},
@@ -59,7 +60,8 @@ func (b Builder) PodDisruptionBudget(minAvailable int, excluded []int, dataAtRis
 	}
 	switch {
 	case dataAtRisk:
-		spec.MinAvailable, spec.MaxUnavailable = nil, &intstr.IntOrString{IntVal: 0}
+		spec.MinAvailable = nil
+		spec.MaxUnavailable = &intstr.IntOrString{IntVal: 0}
 	case minAvailable == 0:
 		policy = policyv1.AlwaysAllow
 	}

@@ -96,7 +96,8 @@ func (b Builder) ConfigMap(members []MemberConfig, inUse ...v1alpha1.TLSModes) *
 	for _, modes := range append(inUse, b.tlsModes) {
 		builder := b.WithTLSModes(modes)
 		for _, m := range members {
-			pod, own := PodName(b.cluster.Name, m.Ordinal), renderSettingsYAML(builder.buildMemberSettings(m))
+			pod := PodName(b.cluster.Name, m.Ordinal)
+			own := renderSettingsYAML(builder.buildMemberSettings(m))
 			for _, s := range append(slices.Clip(b.otherServerConfigs), b.serverConfig) {
 				data[configFileNameWith(pod, modes, s)] = own + s.YAML()
 			}
@@ -145,7 +146,8 @@ func (b Builder) buildSharedSettings() sharedSettings {
 		s.HeartbeatIntervalMillis = server.HeartbeatIntervalMillis
 		s.ElectionTimeoutMillis = server.ElectionTimeoutMillis
 		if ac := server.AutoCompaction; ac != nil {
-			s.AutoCompactionMode, s.AutoCompactionRetention = strings.ToLower(string(ac.Mode)), ac.Retention
+			s.AutoCompactionMode = strings.ToLower(string(ac.Mode))
+			s.AutoCompactionRetention = ac.Retention
 		}
 	}
 	if r := b.tuning.RocksDB; r != nil {

@@ -68,7 +68,8 @@ func (b Builder) pvcTemplate() corev1.PersistentVolumeClaim {
 func (b Builder) podAnnotations() map[string]string {
 	own := map[string]string{AnnotationConfigHash: b.configHash()}
 	if len(b.serverConfig) > 0 {
-		own[AnnotationServerConfig], own[AnnotationServerConfigID] = b.serverConfig.JSON(), b.ServerConfigID()
+		own[AnnotationServerConfig] = b.serverConfig.JSON()
+		own[AnnotationServerConfigID] = b.ServerConfigID()
 	}
 	if b.usesTLS() {
 		own[AnnotationTLSModes] = formatTLSModes(b.tlsModes)

@@ -154,18 +154,24 @@ func (b Builder) buildTLSSettings() tlsSettings {
 	file := func(key string) string { return tlsMountPath + "/" + key }
 	if b.tlsModes.Client != v1alpha1.TLSDisabled {
 		s.ListenMetricsURLs = formatURL("0.0.0.0", HealthPort, false)
-		s.CertFile, s.KeyFile = file(RoleClient.CertDataKey()), file(RoleClient.PrivateKeyDataKey())
+		s.CertFile = file(RoleClient.CertDataKey())
+		s.KeyFile = file(RoleClient.PrivateKeyDataKey())
 		if t := b.cluster.Spec.TLS; t != nil && t.Client != nil && t.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired {
-			s.TrustedCAFile, s.ClientCertAuth = file(RoleClient.CACertDataKey()), true
+			s.TrustedCAFile = file(RoleClient.CACertDataKey())
+			s.ClientCertAuth = true
 		}
 		if b.requiresAdminCert() {
 			s.AdminTrustedCAFile = file(RoleAdmin.CACertDataKey())
-			s.ClientCertFile, s.ClientKeyFile = file(RoleAdmin.CertDataKey()), file(RoleAdmin.PrivateKeyDataKey())
+			s.ClientCertFile = file(RoleAdmin.CertDataKey())
+			s.ClientKeyFile = file(RoleAdmin.PrivateKeyDataKey())
 		}
 	}
 	if b.tlsModes.Peer != v1alpha1.TLSDisabled {
-		s.PeerCertFile, s.PeerKeyFile = file(RolePeer.CertDataKey()), file(RolePeer.PrivateKeyDataKey())
-		s.PeerTrustedCAFile, s.PeerClientCertAuth, s.PeerSkipClientSANVerify = file(RolePeer.CACertDataKey()), true, true
+		s.PeerCertFile = file(RolePeer.CertDataKey())
+		s.PeerKeyFile = file(RolePeer.PrivateKeyDataKey())
+		s.PeerTrustedCAFile = file(RolePeer.CACertDataKey())
+		s.PeerClientCertAuth = true
+		s.PeerSkipClientSANVerify = true
 	}
 	return s
 }
