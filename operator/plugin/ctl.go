@@ -61,7 +61,10 @@ func (s *cliSession) newCtlCommand() *cobra.Command {
 		args = all[dash:]
 		return run(cmd, all[:dash])
 	}
-	cmd.Use, cmd.Long, cmd.Example, cmd.DisableFlagsInUseLine = "ctl [CLUSTER] [flags] -- COMMAND", ctlLongHelp, ctlExample, true
+	cmd.Use = "ctl [CLUSTER] [flags] -- COMMAND"
+	cmd.Long = ctlLongHelp
+	cmd.Example = ctlExample
+	cmd.DisableFlagsInUseLine = true
 	cmd.Flags().StringVar(&member, "member", "", "Pod to run the command in (default: a healthy member).")
 	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "Pass stdin to the command.")
 	return cmd
@@ -112,7 +115,8 @@ func (s *cliSession) execInMemberAsRoot(
 		if streams.In != nil {
 			in = append(in, streams.In)
 		}
-		command, streams.In = append(command, "--user=root", "--password-stdin"), io.MultiReader(in...)
+		command = append(command, "--user=root", "--password-stdin")
+		streams.In = io.MultiReader(in...)
 	}
 	return s.kubeClient.Exec(ctx, pod, resources.MemberContainerName, append(command, args...), streams)
 }
@@ -135,8 +139,8 @@ func (s *cliSession) readRootPassword(ctx context.Context, c *v1alpha1.MetaStore
 			continue
 		}
 		isUserSecret := i > 0
-		if password = string(secret.Data[corev1.BasicAuthPasswordKey]); password != "" &&
-			(isUserSecret || secret.Labels["app.kubernetes.io/instance"] == c.Name) {
+		belongsToCluster := isUserSecret || secret.Labels["app.kubernetes.io/instance"] == c.Name
+		if password = string(secret.Data[corev1.BasicAuthPasswordKey]); password != "" && belongsToCluster {
 			return password, nil
 		}
 		err = fmt.Errorf("no root password found in Secret %s", name)
@@ -170,7 +174,8 @@ func (s *cliSession) chooseMemberPod(f *advice.ObservedCluster, name string) (*c
 func podUnhealthinessScore(f *advice.ObservedCluster, pod *corev1.Pod) (n int) {
 	status := &f.Cluster.Status
 	isVoter := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {
-		return m.Name == pod.Name && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower)
+		hasVoterRole := m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower
+		return m.Name == pod.Name && hasVoterRole
 	})
 	for _, problem := range []bool{
 		!isVoter, !isPodReady(pod), pod.DeletionTimestamp != nil, status.Operation != nil && status.Operation.Member == pod.Name,

@@ -73,7 +73,8 @@ func buildKeyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.Live
 	}
 	for _, o := range objects {
 		ready := advice.FindCondition(o.Status.Conditions, v1alpha1.ConditionReady)
-		object, state := o.Namespace+"/"+o.Name, cmp.Or(ready.Message, "not reported yet")
+		object := o.Namespace + "/" + o.Name
+		state := cmp.Or(ready.Message, "not reported yet")
 		if ready.Status == metav1.ConditionTrue {
 			state = "Ready"
 		}

@@ -129,7 +129,8 @@ func (s *cliSession) readPodLog(ctx context.Context, pod *corev1.Pod, o kubeapi.
 			line := logLine{podName: pod.Name, text: text}
 			stamp, rest, _ := strings.Cut(text, " ")
 			if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
-				line.timestamp, line.text = at, rest
+				line.timestamp = at
+				line.text = rest
 			}
 			handle(line)
 		}
@@ -146,10 +147,15 @@ func (s *cliSession) readPodLog(ctx context.Context, pod *corev1.Pod, o kubeapi.
 // unreadable log is only a warning, unless all of them are unreadable.
 func (s *cliSession) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.LogOptions) (newest map[string]time.Time, err error) {
 	var lines []logLine
-	newest, read := map[string]time.Time{}, 0
+	newest = map[string]time.Time{}
+	read := 0
 	for _, pod := range pods {
 		start := time.Now()
-		if err := s.readPodLog(ctx, &pod, o, func(l logLine) { lines, newest[l.podName] = append(lines, l), l.timestamp }); err != nil {
+		collect := func(l logLine) {
+			lines = append(lines, l)
+			newest[l.podName] = l.timestamp
+		}
+		if err := s.readPodLog(ctx, &pod, o, collect); err != nil {
 			s.warnIfError(err)
 			continue
 		}
@@ -181,7 +187,9 @@ func (s *cliSession) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluste
 	defer readers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	lines, ended, open := make(chan logLine), make(chan string), map[string]bool{}
+	lines := make(chan logLine)
+	ended := make(chan string)
+	open := map[string]bool{}
 	pollTimer := time.NewTimer(0)
 	defer pollTimer.Stop()
 	for {

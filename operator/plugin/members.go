@@ -50,11 +50,14 @@ func buildMemberTable(f *advice.ObservedCluster, wide bool) textTable {
 	}
 	t := textTable{row([]string{"MEMBER", "ROLE", "LAG", "SIZE"}, []string{"ID", "VERSION", "NODE", "RESTARTS"}, "STATE")}
 	for _, m := range members {
-		lag, used, restarts := emptyCell, emptyCell, emptyCell
+		lag := emptyCell
+		used := emptyCell
+		restarts := emptyCell
 		// The cluster's status includes a member's version, lag and size only if that member has responded to
 		// the operator.
 		if m.Version != "" {
-			lag, used = fmt.Sprint(m.Lag), formatSize(m.DBSizeBytes)
+			lag = fmt.Sprint(m.Lag)
+			used = formatSize(m.DBSizeBytes)
 		}
 		pod := findPodByName(f.MemberPods, m.Name)
 		if pod != nil {

@@ -50,7 +50,8 @@ type cliSession struct {
 
 // New returns the plugin's root command.
 func New(streams kubeapi.IOStreams) *cobra.Command {
-	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
+	rules := clientcmd.NewDefaultClientConfigLoadingRules()
+	overrides := &clientcmd.ConfigOverrides{}
 	s := &cliSession{
 		IOStreams: streams, kubeconfig: clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides),
 		connectionFlags: pflag.NewFlagSet("connection", pflag.ContinueOnError),
@@ -211,7 +212,8 @@ func (s *cliSession) formatKubectlCommand(namespace string, args ...string) stri
 	words := []string{"kubectl"}
 	for _, word := range args {
 		if word == "--" {
-			words, flags = append(words, flags...), nil
+			words = append(words, flags...)
+			flags = nil
 		}
 		words = append(words, word)
 	}

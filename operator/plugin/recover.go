@@ -25,7 +25,8 @@ func (s *cliSession) newRecoverCommand() *cobra.Command {
 				return err
 			}
 			name = f.Cluster.Name
-			available, status := f.Condition(v1alpha1.ConditionAvailable), s.formatKubectlCommand(s.namespace, "metastore", "status", name)
+			available := f.Condition(v1alpha1.ConditionAvailable)
+			status := s.formatKubectlCommand(s.namespace, "metastore", "status", name)
 			if err := s.checkCanRestore(f); err != nil {
 				return err
 			}

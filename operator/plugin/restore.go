@@ -46,7 +46,8 @@ func (s *cliSession) newRestoreCommand() *cobra.Command {
 			}
 			return s.restoreCluster(ctx, name, &o)
 		})
-	cmd.Long, cmd.Example = restoreLongHelp, restoreExample
+	cmd.Long = restoreLongHelp
+	cmd.Example = restoreExample
 	fs := cmd.Flags()
 	fs.StringVar(&o.keyspaceName, "keyspace", "", "Restore only this MetaStoreKeyspace.")
 	fs.StringVar(&o.backupName, "backup", "", "MetaStoreBackup to restore.")
@@ -84,7 +85,8 @@ func (s *cliSession) restoreCluster(ctx context.Context, name string, o *restore
 	if err != nil {
 		return err
 	}
-	c, target := f.Cluster, backupTarget{clusterName: f.Cluster.Name}
+	c := f.Cluster
+	target := backupTarget{clusterName: f.Cluster.Name}
 	from, err := s.findRestoreSource(ctx, o, target)
 	if err != nil {
 		return err
@@ -137,7 +139,8 @@ func (s *cliSession) restoreKeyspace(ctx context.Context, cluster string, o *res
 	}
 	// Backups of the whole cluster also contain this keyspace, so offer them as restore sources if the
 	// cluster is in the same namespace.
-	target, hostCluster := backupTarget{keyspaceName: k.Name}, backupTarget{}
+	target := backupTarget{keyspaceName: k.Name}
+	hostCluster := backupTarget{}
 	if cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace) == k.Namespace {
 		hostCluster.clusterName = k.Spec.ClusterRef.Name
 	}
@@ -195,7 +198,9 @@ func (s *cliSession) checkCanRestore(f *advice.ObservedCluster) error {
 	case r != nil:
 		return fmt.Errorf("restore %s is still in progress; see: %s", r.Name,
 			s.formatKubectlCommand(s.namespace, "describe", "metastorerestore", r.Name))
-	case f.Cluster != nil && (f.Cluster.Spec.Paused || f.Cluster.Spec.Hibernated):
+	case f.Cluster == nil:
+		return nil
+	case f.Cluster.Spec.Paused || f.Cluster.Spec.Hibernated:
 		return fmt.Errorf("the cluster is paused or hibernated; resume it first: %s",
 			s.formatKubectlCommand(s.namespace, "metastore", "resume", f.Cluster.Name, "--wait=false"))
 	}

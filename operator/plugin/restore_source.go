@@ -80,9 +80,10 @@ func (s *cliSession) restoreSourceFromSchedule(ctx context.Context, target backu
 	recoveryPoint := cmp.Or(o.untilTime, "the latest recovery point")
 	switch {
 	case o.untilRevision > 0:
-		from.recoveryPoint, recoveryPoint = &v1alpha1.RestoreUntil{
+		from.recoveryPoint = &v1alpha1.RestoreUntil{
 			Time: o.untilTime, Revision: &o.untilRevision,
-		}, fmt.Sprint("revision ", o.untilRevision)
+		}
+		recoveryPoint = fmt.Sprint("revision ", o.untilRevision)
 		if o.untilTime != "" {
 			recoveryPoint += ", not later than " + o.untilTime
 		}

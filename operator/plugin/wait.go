@@ -60,12 +60,14 @@ func (f *operationFailedError) Error() string {
 // transient API server errors.
 func (s *cliSession) waitForCondition(ctx context.Context, w waitFlags, a waitTarget) error {
 	start := time.Now()
-	lastMessage, lastPrintedAt, lastUnstalledAt := "", start, start
+	lastMessage := ""
+	lastPrintedAt := start
+	lastUnstalledAt := start
 	for {
 		conditions, err := a.readConditions(ctx)
 		message := advice.FindCondition(conditions, v1alpha1.ConditionReady).Message
-		failed, stalled := advice.FindCondition(conditions, v1alpha1.ConditionFailed), advice.FindCondition(conditions,
-			v1alpha1.ConditionStalled)
+		failed := advice.FindCondition(conditions, v1alpha1.ConditionFailed)
+		stalled := advice.FindCondition(conditions, v1alpha1.ConditionStalled)
 		switch {
 		case advice.FindCondition(conditions, a.conditionType).Status == metav1.ConditionTrue:
 			return nil
@@ -88,7 +90,8 @@ func (s *cliSession) waitForCondition(ctx context.Context, w waitFlags, a waitTa
 		}
 		if message != lastMessage || time.Since(lastPrintedAt) > progressRepeatInterval {
 			s.logf("%6s  %s", time.Since(start).Round(time.Second), message)
-			lastMessage, lastPrintedAt = message, time.Now()
+			lastMessage = message
+			lastPrintedAt = time.Now()
 		}
 		select {
 		case <-time.After(waitPollInterval):

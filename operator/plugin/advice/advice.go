@@ -65,7 +65,8 @@ func (f *ObservedCluster) diagnoseOperator() []Finding {
 			KubectlArgs: []string{"describe", "pods", "--selector=" + metav1.FormatLabelSelector(d.Spec.Selector)}, Namespace: d.Namespace,
 		}
 		if d.Spec.Replicas != nil && *d.Spec.Replicas == 0 {
-			out.Remedy, out.KubectlArgs = "Scale the operator back up.", []string{"scale", "deployment", d.Name, "--replicas=1"}
+			out.Remedy = "Scale the operator back up."
+			out.KubectlArgs = []string{"scale", "deployment", d.Name, "--replicas=1"}
 		}
 		return []Finding{out}
 	case f.IsOperatorDown():
@@ -83,7 +84,8 @@ func (f *ObservedCluster) diagnoseOperator() []Finding {
 
 // diagnoseReconcileProgress explains why the cluster does not match its spec.
 func (f *ObservedCluster) diagnoseReconcileProgress() []Finding {
-	ready, stalled := f.Condition(v1alpha1.ConditionReady), f.Condition(v1alpha1.ConditionStalled)
+	ready := f.Condition(v1alpha1.ConditionReady)
+	stalled := f.Condition(v1alpha1.ConditionStalled)
 	restore := f.RunningRestore()
 	switch {
 	case f.Cluster.Spec.Paused:
@@ -202,7 +204,9 @@ func (f *ObservedCluster) diagnoseConditions() (all []Finding) {
 	} {
 		c := f.Condition(conditionType)
 		warns := c.Reason == v1alpha1.ReasonCertificateExpiring
-		if warns || c.Status == metav1.ConditionFalse && !f.isConditionTrue(v1alpha1.ConditionReconciling) && !f.Cluster.Spec.Hibernated {
+		failing := c.Status == metav1.ConditionFalse && !f.isConditionTrue(v1alpha1.ConditionReconciling) &&
+			!f.Cluster.Spec.Hibernated
+		if warns || failing {
 			all = append(all, f.findingSuggestingDescribe(c.Message))
 		}
 	}

@@ -25,7 +25,8 @@ func doubleSize(bytes int64) *resource.Quantity {
 // diagnoseExceededQuota recommends doubling the quota, and also increasing the volume size and memory limit if
 // the new quota requires it.
 func (f *ObservedCluster) diagnoseExceededQuota(cause string) Finding {
-	spec, tuned := f.Cluster.Spec.DeepCopy(), f.Cluster.Status.EffectiveTuning
+	spec := f.Cluster.Spec.DeepCopy()
+	tuned := f.Cluster.Status.EffectiveTuning
 	if spec.Server == nil {
 		spec.Server = &v1alpha1.ServerSpec{}
 	}
@@ -43,7 +44,8 @@ func (f *ObservedCluster) diagnoseExceededQuota(cause string) Finding {
 	spec.Server.QuotaBackendBytes = quota
 	args := []string{"--quota=" + quota.String()}
 	if tuning.QuotaCapMessage(spec) != "" {
-		spec.Storage.Size, args = *requiredSize, append(args, "--size="+requiredSize.String())
+		spec.Storage.Size = *requiredSize
+		args = append(args, "--size="+requiredSize.String())
 	}
 	if _, err := tuning.Derive(spec); err != nil {
 		args = append(args, "--memory="+requiredSize.String())
@@ -91,8 +93,11 @@ func (f *ObservedCluster) diagnoseFullVolume(cause, member string) Finding {
 		return Finding{Cause: cause, Remedy: step, KubectlArgs: []string{"describe", "pvc", name}}
 	}
 	for _, pod := range f.MemberPods {
+		if pod.Name != member {
+			continue
+		}
 		terminated := lastTermination(ServerContainerStatus(&pod))
-		if pod.Name == member && (terminated == nil || wasModifiedAfter(&f.MemberPVCs[i].ObjectMeta, terminated.FinishedAt)) {
+		if terminated == nil || wasModifiedAfter(&f.MemberPVCs[i].ObjectMeta, terminated.FinishedAt) {
 			return Finding{Cause: cause, Remedy: "Wait for the member to restart, which can take five minutes. Its volume may have been " +
 				"expanded since it exited."}
 		}

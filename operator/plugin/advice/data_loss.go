@@ -42,7 +42,8 @@ func (f *ObservedCluster) diagnoseQuorumLoss(cause string) Finding {
 
 // diagnoseDataLoss returns the remedy for a member whose data is missing, corrupt or from another cluster.
 func (f *ObservedCluster) diagnoseDataLoss(c metav1.Condition) Finding {
-	name, status := f.currentOperation().Member, f.Cluster.Status
+	name := f.currentOperation().Member
+	status := f.Cluster.Status
 	i := slices.IndexFunc(status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == name && m.ID != "" })
 	repair := f.Cluster.Spec.Repair
 	switch {
@@ -64,7 +65,8 @@ func (f *ObservedCluster) recommendRestore(cause string) Finding {
 		"that refers to a backup artifact."}
 	var newest time.Time
 	choose := func(at time.Time, source string) {
-		newest, out.KubectlArgs = at, f.pluginCommandArgs("restore", source, "--backup-first=false")
+		newest = at
+		out.KubectlArgs = f.pluginCommandArgs("restore", source, "--backup-first=false")
 		out.Remedy = fmt.Sprintf("Restore the data as of %s. Later writes will be lost.", at.UTC().Format(time.RFC3339))
 	}
 	backups := f.CompleteBackups()
@@ -73,8 +75,8 @@ func (f *ObservedCluster) recommendRestore(cause string) Finding {
 	} else if len(backups) > 0 {
 		// All backups were taken before the cluster's last restore. Let the user choose one, because the
 		// newest may contain the unwanted changes that the last restore undid.
-		out.Remedy, out.KubectlArgs =
-			"Choose a backup from before the last restore. This command lists them.", f.pluginCommandArgs("restore")
+		out.Remedy = "Choose a backup from before the last restore. This command lists them."
+		out.KubectlArgs = f.pluginCommandArgs("restore")
 	}
 	for _, s := range f.BackupSchedules {
 		if c := s.Status.Changes; c != nil && c.Until != nil && c.Until.After(newest) {

@@ -83,7 +83,8 @@ func (f *ObservedCluster) CompleteBackups() []v1alpha1.MetaStoreBackup {
 
 // IsFromOtherCluster reports whether a complete backup has a different cluster ID than the cluster.
 func (f *ObservedCluster) IsFromOtherCluster(b *v1alpha1.MetaStoreBackup) bool {
-	clusterID, backupClusterID := f.Cluster.Status.ClusterID, b.Status.Manifest.ClusterID
+	clusterID := f.Cluster.Status.ClusterID
+	backupClusterID := b.Status.Manifest.ClusterID
 	return clusterID != "" && backupClusterID != "" && clusterID != backupClusterID
 }
 
@@ -123,5 +124,6 @@ func (f *ObservedCluster) AllMembersLost() bool {
 // IsOperatorDown reports whether it is certain that no operator is running.
 func (f *ObservedCluster) IsOperatorDown() bool {
 	running := slices.ContainsFunc(f.OperatorDeployments, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 })
-	return !running && (f.IsOperatorListComplete || len(f.OperatorDeployments) > 0)
+	certain := f.IsOperatorListComplete || len(f.OperatorDeployments) > 0
+	return !running && certain
 }

@@ -40,8 +40,10 @@ func (f *ObservedCluster) diagnoseKeyspaces() (all []Finding) {
 			}
 		}
 		// A keyspace that is far from its own quota is restricted for the sake of the members' quota.
-		needsQuota := problem.Reason == v1alpha1.ReasonKeyspaceFull || problem.Reason == v1alpha1.ReasonQuotaNearlyFull ||
-			problem.Reason == v1alpha1.ReasonPrefixRestricted && k.Status.SizeBytes > k.Status.QuotaBytes/3*2
+		restrictedByOwnQuota := problem.Reason == v1alpha1.ReasonPrefixRestricted &&
+			k.Status.SizeBytes > k.Status.QuotaBytes/3*2
+		full := problem.Reason == v1alpha1.ReasonKeyspaceFull || problem.Reason == v1alpha1.ReasonQuotaNearlyFull
+		needsQuota := full || restrictedByOwnQuota
 		finding := Finding{
 			Cause: fmt.Sprintf("keyspace %s/%s: %s", k.Namespace, k.Name, problem.Message), Remedy: "Inspect the keyspace.",
 			KubectlArgs: []string{"describe", "metastorekeyspace", k.Name}, Namespace: k.Namespace,

@@ -70,12 +70,13 @@ func (f *ObservedCluster) diagnosePods() (all []Finding) {
 			finding = f.diagnoseFullVolume(finding.Cause, pod.Name)
 			finding.needsMoreMemoryOrDisk = true
 		case terminated != nil && terminated.Reason == reasonOOMKilled && memoryLimitBytes(&pod) > 0:
-			finding.Remedy, finding.KubectlArgs = "Increase the members' memory limit.", f.pluginCommandArgs("grow",
+			finding.Remedy = "Increase the members' memory limit."
+			finding.KubectlArgs = f.pluginCommandArgs("grow",
 				"--memory="+doubleSize(memoryLimitBytes(&pod)).String())
 			finding.needsMoreMemoryOrDisk = true
 		case terminated != nil:
-			finding.Remedy, finding.KubectlArgs =
-				"Check its log. The last line shows the reason.", f.pluginCommandArgs("logs", "--member="+pod.Name)
+			finding.Remedy = "Check its log. The last line shows the reason."
+			finding.KubectlArgs = f.pluginCommandArgs("logs", "--member="+pod.Name)
 		}
 		all = append(all, finding)
 	}

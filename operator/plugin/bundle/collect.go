@@ -54,7 +54,8 @@ type Collector struct {
 
 // Collect adds the cluster's Kubernetes objects, events, logs and metrics to the bundle.
 func (c *Collector) Collect(ctx context.Context) {
-	c.addedFiles, c.addedObjects = map[string]bool{}, map[string]bool{}
+	c.addedFiles = map[string]bool{}
+	c.addedObjects = map[string]bool{}
 	c.LogProgress("Collecting objects and events.")
 	c.addCustomResources(ctx)
 	selector := c.managedObjectSelector()
@@ -126,8 +127,8 @@ func (c *Collector) addCustomResources(ctx context.Context) {
 	for _, namespace := range append(c.unreadyKeyspaceNamespaces(), cluster.Namespace) {
 		refersTo := func(clusterField, keyspaceField string) func(*unstructured.Unstructured) bool {
 			return func(o *unstructured.Unstructured) bool {
-				return namespace == cluster.Namespace && nestedString(o, clusterField) == cluster.Name ||
-					slices.Contains(c.keyspaceNamesIn(namespace), nestedString(o, keyspaceField))
+				namesCluster := namespace == cluster.Namespace && nestedString(o, clusterField) == cluster.Name
+				return namesCluster || slices.Contains(c.keyspaceNamesIn(namespace), nestedString(o, keyspaceField))
 			}
 		}
 		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Backups), namespace, "",
@@ -154,7 +155,12 @@ func (c *Collector) unreadyKeyspaceNamespaces() (all []string) {
 func (c *Collector) usesCertManager() bool {
 	uses := func(s *v1alpha1.TLSSource) bool { return s != nil && s.CertManager != nil }
 	t := c.ObservedCluster.Cluster.Spec.TLS
-	return t != nil && (t.Client != nil && uses(t.Client.Source) || t.Peer != nil && uses(t.Peer.Source))
+	if t == nil {
+		return false
+	}
+	forClients := t.Client != nil && uses(t.Client.Source)
+	forPeers := t.Peer != nil && uses(t.Peer.Source)
+	return forClients || forPeers
 }
 
 // addReferencedObjects adds the objects that o refers to: a pod's node, a backup's PVC, and a PVC's
@@ -207,7 +213,8 @@ func (c *Collector) addMatchingObjects(
 		c.Bundle.AddFile(path.Join("objects", k.Resource, namespace), nil, err)
 	}
 	for _, o := range all {
-		if (filter == nil || filter(&o)) && !c.addedFiles[objectFileName(k, namespace, o.GetName())] {
+		matches := filter == nil || filter(&o)
+		if matches && !c.addedFiles[objectFileName(k, namespace, o.GetName())] {
 			c.addObject(ctx, k, &o)
 		}
 	}
@@ -215,7 +222,8 @@ func (c *Collector) addMatchingObjects(
 
 func (c *Collector) addObject(ctx context.Context, k kubeapi.UnstructuredResource, o *unstructured.Unstructured) {
 	file := objectFileName(k, o.GetNamespace(), o.GetName())
-	c.addedFiles[file], c.addedObjects[path.Join(o.GetKind(), o.GetNamespace(), o.GetName())] = true, true
+	c.addedFiles[file] = true
+	c.addedObjects[path.Join(o.GetKind(), o.GetNamespace(), o.GetName())] = true
 	c.addReferencedObjects(ctx, k, o)
 	switch o.GetKind() {
 	case "Node": // omit the node's image list, which reveals the other workloads on the node
@@ -260,11 +268,15 @@ func (c *Collector) addEvents(ctx context.Context, namespace string) {
 // bundle.
 func (c *Collector) isRelatedToBundledObject(kind, namespace, name string) bool {
 	cluster := c.ObservedCluster.Cluster
-	_, isMember := resources.ParsePodOrdinal(cluster.Name, strings.TrimPrefix(name, resources.DataVolumeName+"-"))
-	if c.addedObjects[path.Join(kind, namespace, name)] || isMember && namespace == cluster.Namespace {
+	_, hasMemberName := resources.ParsePodOrdinal(cluster.Name, strings.TrimPrefix(name, resources.DataVolumeName+"-"))
+	isMember := hasMemberName && namespace == cluster.Namespace
+	if c.addedObjects[path.Join(kind, namespace, name)] || isMember {
 		return true
 	}
-	for i := len(name) - 1; i > 0 && (kind == "Job" || kind == "Pod" || kind == "ReplicaSet"); i-- {
+	if kind != "Job" && kind != "Pod" && kind != "ReplicaSet" {
+		return false
+	}
+	for i := len(name) - 1; i > 0; i-- {
 		for _, owner := range []string{v1alpha1.KindMetaStoreBackup, v1alpha1.KindMetaStoreRestore, "Deployment"} {
 			if name[i] == '-' && c.addedObjects[path.Join(owner, namespace, name[:i])] {
 				return true

@@ -44,7 +44,8 @@ type Client struct {
 // New creates a client. It does not connect to the API server.
 func New(config *rest.Config) (*Client, error) {
 	config = dynamic.ConfigFor(sanitize.WrapRESTConfig(config))
-	config.QPS, config.Burst = 50, 100
+	config.QPS = 50
+	config.Burst = 100
 	raw, err := rest.UnversionedRESTClientFor(config)
 	if err != nil {
 		return nil, fmt.Errorf("create a client from the kubeconfig: %w", err)

@@ -116,7 +116,8 @@ func (c *Client) forwardPort(ctx context.Context, pod *corev1.Pod, port int32) (
 	}
 	dialer := spdy.NewDialer(upgrader, &http.Client{Transport: transport}, http.MethodPost,
 		c.newPodRequest(http.MethodPost, pod, "portforward").URL())
-	ready, ended := make(chan struct{}), make(chan error, 1)
+	ready := make(chan struct{})
+	ended := make(chan error, 1)
 	forwarder, err := portforward.NewOnAddresses(dialer, []string{"127.0.0.1"}, []string{fmt.Sprint(":", port)},
 		ctx.Done(), ready, io.Discard, io.Discard)
 	if err != nil {
