@@ -96,7 +96,8 @@ func mergeAuthStates(results []endpointResult) (a AuthState, login bool) {
 		loginRequired := needsLogin(result.statusErr) || needsLogin(result.memberListErr) || needsLogin(result.authStatusErr)
 		login = login || loginRequired
 		if result.authStatusErr == nil || loginRequired {
-			a.IsKnown, a.Enabled = true, a.Enabled || result.authEnabled || loginRequired
+			a.IsKnown = true
+			a.Enabled = a.Enabled || result.authEnabled || loginRequired
 		}
 	}
 	return a, login

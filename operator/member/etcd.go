@@ -69,7 +69,8 @@ func (e *EtcdClient) Observe(ctx context.Context, endpoints []string) ClusterVie
 	if auth.Enabled && !tokenValid && len(e.credentials.RootPasswords) > 0 {
 		next := e.login(ctx, loginEndpoints(endpoints, results))
 		if tokenValid = next.token != ""; tokenValid {
-			current, results = next, e.queryAllEndpoints(next.attachToken(ctx), endpoints)
+			current = next
+			results = e.queryAllEndpoints(next.attachToken(ctx), endpoints)
 		}
 	}
 	e.authSessions.put(e.credentials, current)
@@ -130,12 +131,14 @@ func mergeEndpointResults(endpoints []string, results []endpointResult) ClusterV
 		} else {
 			v.StatusByEndpoint[endpoints[i]] = a.status
 		}
-		if a.memberListErr == nil && (best == nil || a.status.AppliedIndex > best.status.AppliedIndex) {
+		isNewest := best == nil || a.status.AppliedIndex > best.status.AppliedIndex
+		if a.memberListErr == nil && isNewest {
 			best = a
 		}
 	}
 	if best != nil {
-		v.Members, v.ClusterID = best.members, best.clusterID
+		v.Members = best.members
+		v.ClusterID = best.clusterID
 		return v
 	}
 	v.MemberListErr = errors.New("no member confirmed the membership list with a quorum")

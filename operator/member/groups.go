@@ -177,13 +177,15 @@ func (e *EtcdClient) scrapeAllCPUUsage(ctx context.Context, endpoints map[ID]str
 	defer transport.CloseIdleConnections()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	out, failed := map[ID]CPUUsage{}, error(nil)
+	out := map[ID]CPUUsage{}
+	var failed error
 	for id, endpoint := range endpoints {
 		wg.Go(func() {
 			used, err := scrapeCPUUsage(ctx, transport, endpoint)
 			mu.Lock()
 			defer mu.Unlock()
-			out[id], failed = used, errors.Join(failed, err)
+			out[id] = used
+			failed = errors.Join(failed, err)
 		})
 	}
 	wg.Wait()

@@ -129,8 +129,8 @@ func (e *EtcdClient) GetKeyspace(ctx context.Context, endpoints []string, name s
 			SizeBytes: k.GetSizeBytes(), QuotaBytes: k.GetQuotaBytes(),
 		}
 		for _, alarm := range k.GetAlarms() {
-			out.HasNoSpaceAlarm, out.HasCorruptAlarm = out.HasNoSpaceAlarm ||
-				alarm == AlarmNoSpace, out.HasCorruptAlarm || alarm == AlarmCorrupt
+			out.HasNoSpaceAlarm = out.HasNoSpaceAlarm || alarm == AlarmNoSpace
+			out.HasCorruptAlarm = out.HasCorruptAlarm || alarm == AlarmCorrupt
 		}
 		return nil
 	})

@@ -42,10 +42,13 @@ func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 // member then continues the operation in the background.
 func timedOutAfterReachingMember(ctx context.Context, c *clientv3.Client, err error) bool {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
+	if !timedOut {
+		return false
+	}
 	// The gRPC deadline is propagated to the member, which may return DeadlineExceeded before ctx expires
 	// here. Such a response proves that the request reached the member, whatever the connection state is.
 	responded := ctx.Err() == nil
-	return timedOut && (responded || c.ActiveConnection().GetState() == connectivity.Ready)
+	return responded || c.ActiveConnection().GetState() == connectivity.Ready
 }
 
 // Compact implements Client. It waits for the physical compaction, for at most AdminRequestTimeout.

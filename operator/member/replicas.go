@@ -164,9 +164,11 @@ func replicaFromStatus(resp *metastorepb.ReplicaStatusResponse) Replica {
 		out.Lag = max(out.Lag, time.Duration(k.GetLagMillis())*time.Millisecond)
 		isFirstDiverged := k.GetDiverged() && !out.Diverged
 		if isFirstDiverged {
-			out.Diverged, out.DivergedKeyspace = true, k.GetKeyspace()
+			out.Diverged = true
+			out.DivergedKeyspace = k.GetKeyspace()
 		}
-		if isFirstDiverged || out.Error == "" && k.GetError() != "" {
+		isFirstError := out.Error == "" && k.GetError() != ""
+		if isFirstDiverged || isFirstError {
 			out.Error = fmt.Sprintf("keyspace %s: %s", k.GetKeyspace(), k.GetError())
 		}
 	}

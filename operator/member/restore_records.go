@@ -54,7 +54,8 @@ func (e *EtcdClient) IsRestoreRecorded(ctx context.Context, endpoints []string, 
 // RecordRestore implements RestoreRecorder.
 func (e *EtcdClient) RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error {
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
-		kv, key := pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace)
+		kv := pb.NewKVClient(c)
+		key := []byte(restoreRecordPrefix + keyspace)
 		requests, revision, err := readRestoreRecord(ctx, kv, key)
 		if err != nil || slices.Contains(requests, request) {
 			return err

@@ -71,7 +71,8 @@ func summarizeUsage(r *metastorepb.UsageResponse) Usage {
 			continue
 		}
 		if total += k.SizeBytes; k.SizeBytes > largest {
-			largest, u.LargestTenant = k.SizeBytes, k.Name
+			largest = k.SizeBytes
+			u.LargestTenant = k.Name
 		}
 		if len(k.RestrictedPrefixes) > 0 {
 			u.RestrictedTenants = append(u.RestrictedTenants, k.Name)

@@ -27,7 +27,8 @@ func (f *FakeCluster) SetClientPasswords(passwords []string) {
 func (f *FakeCluster) SetAuth(enabled bool, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.auth.enabled, f.auth.rootPassword = enabled, password
+	f.auth.enabled = enabled
+	f.auth.rootPassword = password
 }
 
 // Auth returns whether authentication is enabled, and the root password.

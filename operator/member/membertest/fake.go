@@ -409,7 +409,8 @@ func (f *FakeCluster) electLeader() {
 	}
 	f.leaderID = 0
 	for id, m := range f.memberByID {
-		if !m.IsLearner && f.isMemberRunning(m) && (f.leaderID == 0 || id < f.leaderID) {
+		isLowest := f.leaderID == 0 || id < f.leaderID
+		if !m.IsLearner && f.isMemberRunning(m) && isLowest {
 			f.leaderID = id
 		}
 	}

@@ -30,7 +30,8 @@ func (f *FakeCluster) AddKeyspace(name string, writes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.raftGroups.writesPerSecondByKeyspace == nil {
-		f.raftGroups.writesPerSecondByKeyspace, f.raftGroups.cpuSecondsByMember = map[string]int64{}, map[member.ID]float64{}
+		f.raftGroups.writesPerSecondByKeyspace = map[string]int64{}
+		f.raftGroups.cpuSecondsByMember = map[member.ID]float64{}
 	}
 	f.raftGroups.keyspaces = append(f.raftGroups.keyspaces, member.KeyspacePlacement{Name: name, GroupID: member.FirstGroupID, Revision: 1})
 	f.raftGroups.writesPerSecondByKeyspace[name] = writes

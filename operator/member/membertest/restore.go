@@ -30,7 +30,9 @@ func (f *FakeCluster) RestoreVolume(volume, pod, peerURL, token string, revision
 	f.memberByID = map[member.ID]*member.Member{}
 	m := f.addMember(peerURL, false)
 	m.Name = pod
-	f.memberIDByVolume[volume], f.clusterTokenByVolume[volume], f.commitIndex = m.ID, token, revision
+	f.memberIDByVolume[volume] = m.ID
+	f.clusterTokenByVolume[volume] = token
+	f.commitIndex = revision
 }
 
 // UndoRestore rolls back RestoreVolume.
@@ -42,9 +44,13 @@ func (f *FakeCluster) UndoRestore(volume string) {
 		return
 	}
 	delete(f.preRestoreStateByVolume, volume)
-	f.clusterID, f.commitIndex, f.memberByID = b.clusterID, b.commitIndex, b.memberByID
-	f.memberIDByVolume[volume], f.clusterTokenByVolume[volume] = b.volumeMemberID, b.clusterToken
-	f.auth.enabled, f.auth.rootPassword = b.auth.enabled, b.auth.rootPassword
+	f.clusterID = b.clusterID
+	f.commitIndex = b.commitIndex
+	f.memberByID = b.memberByID
+	f.memberIDByVolume[volume] = b.volumeMemberID
+	f.clusterTokenByVolume[volume] = b.clusterToken
+	f.auth.enabled = b.auth.enabled
+	f.auth.rootPassword = b.auth.rootPassword
 	if m := f.memberByID[b.volumeMemberID]; m != nil { // nil if the restore created a new cluster, whose volume had no previous member
 		f.recordChange("undo %s", m.Name)
 	}

@@ -31,9 +31,11 @@ func (f *FakeCluster) FillDatabases(size, live int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id := range f.memberByID {
-		f.storage.dbSizeBytesByMember[id], f.storage.dbUsedBytesByMember[id] = size, size
+		f.storage.dbSizeBytesByMember[id] = size
+		f.storage.dbUsedBytesByMember[id] = size
 	}
-	f.storage.liveDataBytes, f.storage.isFullyCompacted = live, false
+	f.storage.liveDataBytes = live
+	f.storage.isFullyCompacted = false
 	f.addAlarm(member.Alarm{Type: member.AlarmNoSpace, MemberID: f.leaderID})
 }
 
@@ -42,7 +44,8 @@ func (f *FakeCluster) SetUsage(size int64, u member.Usage) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id := range f.memberByID {
-		f.storage.dbSizeBytesByMember[id], f.storage.dbUsedBytesByMember[id] = size, size
+		f.storage.dbSizeBytesByMember[id] = size
+		f.storage.dbUsedBytesByMember[id] = size
 	}
 	f.storage.usage = u
 }

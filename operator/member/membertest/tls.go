@@ -58,7 +58,9 @@ func (f *FakeCluster) checkReachability() {
 		secure := strings.HasPrefix(m.PeerURLs[0], "https:")
 		for pod, id := range f.runningMemberIDByPod {
 			here := f.peerPortForPod(pod)
-			if id == m.ID && (secure && !here.acceptsTLS || !secure && !here.acceptsPlaintext) || secure && !here.acceptsTLS {
+			lacksTLS := secure && !here.acceptsTLS
+			rejectsOwnURL := id == m.ID && !secure && !here.acceptsPlaintext
+			if lacksTLS || rejectsOwnURL {
 				f.reachabilityFailures = append(f.reachabilityFailures, fmt.Sprintf("%s cannot reach %s", pod, m.PeerURLs[0]))
 			}
 		}
