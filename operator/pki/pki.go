@@ -245,7 +245,8 @@ func ValidateKeyPair(p KeyPair, hosts []string, usages []x509.ExtKeyUsage, now t
 	if err != nil {
 		return fmt.Errorf("has a tls.crt that is not a valid certificate; replace it: %w", err)
 	}
-	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
+	roots := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(p.CABundle) {
 		return errors.New("has a ca.crt that contains no PEM certificate; replace it")
 	}

@@ -24,7 +24,8 @@ type DeployedKeyPair struct {
 // certificate from a CA that is already trusted is used immediately.
 func NextRotationStep(p DeployedKeyPair, source KeyPair, l Lifetimes, now time.Time) (next DeployedKeyPair, changed bool) {
 	next = DeployedKeyPair{KeyPair: p.KeyPair, ChangedAt: now}
-	missing, extra := subtractBundle(source.CABundle, p.CABundle), subtractBundle(p.CABundle, source.CABundle)
+	missing := subtractBundle(source.CABundle, p.CABundle)
+	extra := subtractBundle(p.CABundle, source.CABundle)
 	propagated := !now.Before(p.ChangedAt.Add(l.SecretPropagationDelay))
 	switch {
 	case p.IsEmpty():
@@ -35,7 +36,8 @@ func NextRotationStep(p DeployedKeyPair, source KeyPair, l Lifetimes, now time.T
 		if len(extra) > 0 && !propagated {
 			return p, false
 		}
-		next.Cert, next.Key = source.Cert, source.Key
+		next.Cert = source.Cert
+		next.Key = source.Key
 	case len(extra) > 0:
 		if !propagated {
 			return p, false

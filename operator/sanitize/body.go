@@ -83,7 +83,8 @@ func (b *sanitizingBody) appendFields(out []byte, separator string) ([]byte, err
 		if name == "items" {
 			first, err := b.decoder.Token()
 			if first == json.Delim('[') {
-				b.inListItems, b.itemSeparator = true, ""
+				b.inListItems = true
+				b.itemSeparator = ""
 				return append(out, '['), nil
 			}
 			if err != nil {

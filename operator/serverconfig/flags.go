@@ -126,7 +126,8 @@ func atLeast(limit int) func(string, Settings) string {
 	return func(value string, _ Settings) string {
 		n, err := strconv.ParseFloat(value, 64)
 		if integer, intErr := strconv.ParseInt(value, 0, 64); intErr == nil { // the server also reads octal and hex
-			n, err = float64(integer), nil
+			n = float64(integer)
+			err = nil
 		}
 		if err == nil && n < float64(limit) {
 			return fmt.Sprintf("is %s; the operator and its Jobs need at least %d", value, limit)
@@ -160,8 +161,8 @@ var (
 // checkCipherSuites requires a suite that gRPC clients offer, for either type of certificate. The suites do not
 // matter while TLS 1.3 is enabled, because peers, the operator and its Jobs negotiate that version.
 func checkCipherSuites(value string, all Settings) string {
-	if all["tls-max-version"] != "TLS1.2" || value == "" ||
-		ecdsaSuitePattern.MatchString(value) && rsaSuitePattern.MatchString(value) {
+	coversBothKeyTypes := ecdsaSuitePattern.MatchString(value) && rsaSuitePattern.MatchString(value)
+	if all["tls-max-version"] != "TLS1.2" || value == "" || coversBothKeyTypes {
 		return ""
 	}
 	return "must include an ECDHE_ECDSA and an ECDHE_RSA suite with AES-GCM if tls-max-version is TLS1.2, " +

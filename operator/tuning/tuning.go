@@ -160,8 +160,8 @@ func maxQuotaForVolume(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 // earlier operator versions (half of the volume). Otherwise it returns derived. Lowering the quota during an
 // operator upgrade could trigger a NOSPACE alarm.
 func PreserveLargerDefaultQuota(spec *v1alpha1.MetaStoreClusterSpec, previous, derived int64) int64 {
-	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || previous <= derived ||
-		previous > deriveDefaultQuota(spec, memoryLimitBytes(spec), 2) {
+	hasExplicitQuota := spec.Server != nil && spec.Server.QuotaBackendBytes != nil
+	if hasExplicitQuota || previous <= derived || previous > deriveDefaultQuota(spec, memoryLimitBytes(spec), 2) {
 		return derived
 	}
 	return min(previous, maxQuotaForVolume(spec))
@@ -179,7 +179,8 @@ func QuotaCapMessage(spec *v1alpha1.MetaStoreClusterSpec) string {
 }
 
 func checkQuotaFitsMemory(spec *v1alpha1.MetaStoreClusterSpec, limit int64) error {
-	q, allowed := effectiveQuotaBytes(spec, limit), percentOfBytes(limit, maxInMemoryDataPercent)
+	q := effectiveQuotaBytes(spec, limit)
+	allowed := percentOfBytes(limit, maxInMemoryDataPercent)
 	if limit == 0 || q <= allowed {
 		return nil
 	}
