@@ -46,7 +46,8 @@ func measureChangeArchive(ctx context.Context, c *cluster) (figures []figure, er
 			if err != nil {
 				return nil, err
 			}
-			baselines, ratios = append(baselines, micros[1-i%2]), append(ratios, micros[i%2]/micros[1-i%2])
+			baselines = append(baselines, micros[1-i%2])
+			ratios = append(ratios, micros[i%2]/micros[1-i%2])
 		}
 		figures = append(figures, figure{load.name, (median(ratios) - 1) * 100, "%"},
 			figure{load.name + ", server CPU a put", median(baselines), "µs"})

@@ -26,7 +26,8 @@ const (
 // were deleted, that stalls every fsync for up to hundreds of milliseconds, which would be charged to the next run.
 func waitForDiscards(dir string) error {
 	syscall.Sync()
-	for before, start := 0.0, time.Now(); ; time.Sleep(discardQuietTime) {
+	start := time.Now()
+	for before := 0.0; ; time.Sleep(discardQuietTime) {
 		now, err := deviceCounter(dir, sectorsDiscarded)
 		if err != nil || now == before || time.Since(start) > maxDiscardWait {
 			return err
@@ -59,7 +60,8 @@ func deviceCounter(dir string, field int) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	major, minor := st.Dev>>8&0xfff, st.Dev&0xff|st.Dev>>12&0xfff00
+	major := st.Dev >> 8 & 0xfff
+	minor := st.Dev&0xff | st.Dev>>12&0xfff00
 	return parseDeviceCounter(string(text), fmt.Sprint(major), fmt.Sprint(minor), field), nil
 }
 

@@ -107,7 +107,8 @@ func measureOutage(ctx context.Context, members []*member, disrupt func() error)
 	var puts sync.WaitGroup
 	defer puts.Wait()
 	defer cancel()
-	last, settled := time.Now(), (<-chan time.Time)(nil)
+	last := time.Now()
+	var settled <-chan time.Time
 	start := last
 	tick := time.NewTicker(failoverPutInterval)
 	defer tick.Stop()
@@ -120,7 +121,8 @@ func measureOutage(ctx context.Context, members []*member, disrupt func() error)
 				}
 			})
 		case at := <-acked:
-			longest, last = max(longest, at.Sub(last)), at
+			longest = max(longest, at.Sub(last))
+			last = at
 			// The leader may acknowledge a few more puts after it receives the signal.
 			if settled == nil || longest == at.Sub(start) {
 				settled = time.After(settleTime)

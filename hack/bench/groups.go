@@ -142,7 +142,8 @@ func awaitLeaders(ctx context.Context, service metastorepb.GroupsClient, groups 
 func memberCPUSeconds(members []*member) (seconds []float64, err error) {
 	for _, m := range members {
 		_, cpu, usageErr := m.usage()
-		seconds, err = append(seconds, cpu), errors.Join(err, usageErr)
+		seconds = append(seconds, cpu)
+		err = errors.Join(err, usageErr)
 	}
 	return seconds, err
 }
@@ -154,7 +155,8 @@ func (c *cluster) putToAll(ctx context.Context, members []*member, dir string) (
 		endpoints = append(endpoints, m.clientAddr)
 	}
 	var loaders sync.WaitGroup
-	reports, errs := make([]*report, groupBenchKeyspaces), make([]error, groupBenchKeyspaces)
+	reports := make([]*report, groupBenchKeyspaces)
+	errs := make([]error, groupBenchKeyspaces)
 	for i := range groupBenchKeyspaces {
 		file := filepath.Join(dir, busyKeyspaceName(i)+".json")
 		argv := []string{c.MetaStore, "bench", "put", "--in-flight=24", fmt.Sprint("--connections=", len(members)),

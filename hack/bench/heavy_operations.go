@@ -33,7 +33,8 @@ func measureHeavyOperations(ctx context.Context, c *cluster) (figures []figure, 
 		return nil, err
 	}
 	defer conn.Close()
-	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
+	kv := pb.NewKVClient(conn)
+	maintenance := pb.NewMaintenanceClient(conn)
 	all := &pb.RangeRequest{Key: []byte("bench/"), RangeEnd: []byte("bench0")}
 	var rev int64
 	const lease = 1

@@ -22,7 +22,8 @@ func measureMoveAndDelete(ctx context.Context, c *cluster) ([]figure, error) {
 		return nil, err
 	}
 	defer conn.Close()
-	keyspaces, unlimited := metastorepb.NewKeyspacesClient(conn), int64(-1)
+	keyspaces := metastorepb.NewKeyspacesClient(conn)
+	unlimited := int64(-1)
 	settings := &metastorepb.KeyspaceSettings{QuotaBytes: &unlimited, RequestsPerSecond: &unlimited}
 	if _, err := keyspaces.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: "large", Settings: settings}); err != nil {
 		return nil, err

@@ -43,7 +43,8 @@ func (c *cluster) createKeyspace(ctx context.Context, conn *grpc.ClientConn, nam
 // measureIdleStores measures the cost of an idle, isolated store with a few keys. For MetaStore that is one
 // of many keyspaces in a member; for etcd it is a separate process.
 func measureIdleStores(ctx context.Context, c *cluster) ([]figure, error) {
-	m, count := c.members[0], idleKeyspaceCount
+	m := c.members[0]
+	count := idleKeyspaceCount
 	var before idleUsage
 	if c.server.hasKeyspaces {
 		var err error

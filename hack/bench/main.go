@@ -91,7 +91,9 @@ func parse(args []string) (s settings, err error) {
 	if err := fs.Parse(args); err != nil {
 		return s, err
 	}
-	s.Engines, s.Disks, s.Workloads = strings.Split(*engines, ","), strings.Split(*disks, ","), parseWorkloads(*names)
+	s.Engines = strings.Split(*engines, ",")
+	s.Disks = strings.Split(*disks, ",")
+	s.Workloads = parseWorkloads(*names)
 	if *skip != "" {
 		s.Skip = strings.Split(*skip, ",")
 	}

@@ -61,7 +61,8 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 			return nil, err
 		}
 	}
-	srv.cgroupParent, srv.memoryBytes = s.cgroup, s.MemoryMiB<<20
+	srv.cgroupParent = s.cgroup
+	srv.memoryBytes = s.MemoryMiB << 20
 	running := &cluster{settings: s, server: srv, dir: dir}
 	running.members, err = srv.start(ctx, c.Members, dir, s.Pin)
 	defer func() { stop(running.members) }() // runs before the directory is removed

@@ -88,7 +88,8 @@ func (p *podsRun) phases() []phase {
 	}
 	// A skipped phase keeps its name, because it can be the last phase.
 	optional := func(group string, phases []phase) []phase {
-		if slices.Contains(p.Skip, group) || group == "backup" && p.server.engine == "" {
+		unsupported := group == "backup" && p.server.engine == ""
+		if slices.Contains(p.Skip, group) || unsupported {
 			for i := range phases {
 				phases[i].do = nil
 			}
@@ -141,7 +142,8 @@ func (p *podsRun) runPhase(ctx context.Context, phase phase) error {
 		return nil
 	}
 	cost, refusal := p.measure(ctx, phase.do)
-	if refusal != nil && (phase.name != largePagePhase || status.Code(refusal) != codes.ResourceExhausted) {
+	isExpected := phase.name == largePagePhase && status.Code(refusal) == codes.ResourceExhausted
+	if refusal != nil && !isExpected {
 		return refusal
 	}
 	if phase.record == nil {
@@ -153,7 +155,8 @@ func (p *podsRun) runPhase(ctx context.Context, phase phase) error {
 	for _, f := range p.report.Figures[first:] {
 		text := fmt.Sprintf("%.4g %s", f.Value, f.Unit)
 		if refusal != nil {
-			p.report.Refused, text = append(p.report.Refused, f.Name), "refused: "+refusal.Error()
+			p.report.Refused = append(p.report.Refused, f.Name)
+			text = "refused: " + refusal.Error()
 		}
 		fmt.Fprintf(os.Stderr, "  %s: %s\n", f.Name, text)
 	}
@@ -175,7 +178,8 @@ func (p *podsRun) measure(ctx context.Context, do func(context.Context) error) (
 	clientAfter, err1 := processCPUSeconds(os.Getpid())
 	after, err2 := p.waitIdle(ctx)
 	c.settledSeconds = (time.Since(start) - idleWindow).Seconds()
-	c.cpuSeconds, c.clientCPUSeconds = after-before, clientAfter-clientBefore
+	c.cpuSeconds = after - before
+	c.clientCPUSeconds = clientAfter - clientBefore
 	return c, errors.Join(err1, err2)
 }
 
@@ -296,9 +300,13 @@ func (p *podsRun) recordWrites(name string, c phaseCost) error {
 }
 
 func (p *podsRun) recordTotals(name string, c phaseCost) error {
-	r, writes := &p.report, p.latencyMicros.TotalCount()
-	r.Total.Operations, r.Total.PerSecond = writes, float64(writes)/c.wallSeconds
-	r.Total.P50, r.Total.P99 = float64(p.latencyMicros.ValueAtQuantile(50)), float64(p.latencyMicros.ValueAtQuantile(99))
-	r.Server.CPU, r.ClientCPU = c.cpuSeconds*1e6/float64(writes), c.clientCPUSeconds*1e6/float64(writes)
+	r := &p.report
+	writes := p.latencyMicros.TotalCount()
+	r.Total.Operations = writes
+	r.Total.PerSecond = float64(writes) / c.wallSeconds
+	r.Total.P50 = float64(p.latencyMicros.ValueAtQuantile(50))
+	r.Total.P99 = float64(p.latencyMicros.ValueAtQuantile(99))
+	r.Server.CPU = c.cpuSeconds * 1e6 / float64(writes)
+	r.ClientCPU = c.clientCPUSeconds * 1e6 / float64(writes)
 	return p.recordWrites(name, c)
 }

@@ -84,7 +84,8 @@ func (a *apiServer) close() {
 	if a.client != nil {
 		_ = a.client.Close() // as above
 	}
-	a.conns, a.client = nil, nil
+	a.conns = nil
+	a.client = nil
 }
 
 // fill creates all pods, in random key order.
@@ -102,7 +103,9 @@ func (a *apiServer) renewAll(ctx context.Context) error {
 
 // churn runs one round of churn on randomly chosen pods.
 func (a *apiServer) churn(ctx context.Context) error {
-	order, steps, round := a.rng.Perm(len(a.pods)), min(len(a.pods), maxActivePods)/podsPerStep, a.revision
+	order := a.rng.Perm(len(a.pods))
+	steps := min(len(a.pods), maxActivePods) / podsPerStep
+	round := a.revision
 	leases := make([]int64, steps*eventsPerStep/eventsPerLease+1)
 	for i := range leases {
 		r, err := pb.NewLeaseClient(a.conns[0]).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: eventTTLSeconds})
@@ -119,7 +122,8 @@ func (a *apiServer) churn(ctx context.Context) error {
 			err = a.putPod(ctx, pods[i], &a.pods[pods[i]])
 		}
 		for i := 0; i < eventsPerStep && err == nil; i++ {
-			key, event := fmt.Sprintf("%s%s.%016x", eventPrefix, podName(pods[i]), round), &object{writes: int(round)}
+			key := fmt.Sprintf("%s%s.%016x", eventPrefix, podName(pods[i]), round)
+			event := &object{writes: int(round)}
 			err = a.write(ctx, n, key, event,
 				&pb.PutRequest{Value: a.value(*event, pods[i], eventBytes), Lease: leases[n*eventsPerStep/eventsPerLease]})
 		}
@@ -175,7 +179,8 @@ func receiveEvents(stream pb.Watch_WatchClient, count int) error {
 			return fmt.Errorf("the server canceled a watch: %s", r.CancelReason)
 		}
 		for _, e := range r.Events {
-			created, deleted := e.Kv.GetVersion() == 1, e.Type == mvccpb.Event_DELETE
+			created := e.Kv.GetVersion() == 1
+			deleted := e.Type == mvccpb.Event_DELETE
 			if count--; count < 0 || e.Kv.GetModRevision() <= revision ||
 				created != (len(e.PrevKv.GetValue()) == 0) || deleted != (len(e.Kv.GetValue()) == 0) {
 				return fmt.Errorf("incorrect response: the event for %s after revision %d is unexpected or incomplete",
@@ -206,7 +211,8 @@ func (a *apiServer) write(ctx context.Context, n int, name string, o *object, pu
 	key := []byte(name)
 	op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
 	if put != nil {
-		put.Key, op.Request = key, &pb.RequestOp_RequestPut{RequestPut: put}
+		put.Key = key
+		op.Request = &pb.RequestOp_RequestPut{RequestPut: put}
 	}
 	txn := &pb.TxnRequest{
 		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: o.modRevision}}},
@@ -236,7 +242,8 @@ func (a *apiServer) write(ctx context.Context, n int, name string, o *object, pu
 // list lists all pods in pages. It updates the last pod after the first page, so that the server must read the
 // other pages at an older revision.
 func (a *apiServer) list(ctx context.Context, limit int) error {
-	revision, last := a.revision, len(a.pods)-1
+	revision := a.revision
+	last := len(a.pods) - 1
 	updated := a.pods[last]
 	defer func() { a.pods[last] = updated }()
 	err := a.page(ctx, 0, limit, 0)

@@ -40,7 +40,8 @@ func (p *podsRun) addMember(ctx context.Context) error {
 // addMemberDuringWrites adds a member while one writer renews node leases.
 func (p *podsRun) addMemberDuringWrites(ctx context.Context) error {
 	p.latencyMicros.Reset()
-	revision, added := p.revision, make(chan error, 1)
+	revision := p.revision
+	added := make(chan error, 1)
 	go func() { added <- p.addLearner(ctx, revision) }()
 	for n := 0; ; n++ {
 		if err := p.renew(ctx, n); err != nil {
@@ -121,7 +122,9 @@ func retryWhileUnavailable(ctx context.Context, try func() error) error {
 	defer cancel()
 	for {
 		err := try()
-		if code := status.Code(err); ctx.Err() != nil || code != codes.Unavailable && code != codes.OutOfRange {
+		code := status.Code(err)
+		retryable := code == codes.Unavailable || code == codes.OutOfRange
+		if ctx.Err() != nil || !retryable {
 			return err
 		}
 		time.Sleep(pollInterval)

@@ -93,7 +93,8 @@ func restartMembers(ctx context.Context, members []*member) (rssBytes, cpuSecond
 func (m *member) restart() error {
 	cmd := exec.Command(m.cmd.Path, m.cmd.Args[1:]...)
 	cmd.Env = m.cmd.Env
-	m.cmd, m.exited = cmd, make(chan struct{})
+	m.cmd = cmd
+	m.exited = make(chan struct{})
 	err := m.run(m.dir + ".log")
 	if err != nil {
 		close(m.exited)

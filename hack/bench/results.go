@@ -103,7 +103,8 @@ func (r *results) print(out io.Writer) error {
 		fmt.Fprintln(w, "\tops/s\tp50\tp99\tserver CPU/op\tpeak RSS\twritten\tdata\tclient CPU/op\t")
 		etcd := c.Servers[0].Median
 		for _, s := range c.Servers {
-			m, base := s.Median, etcd
+			m := s.Median
+			base := etcd
 			if m == nil {
 				fmt.Fprintf(w, "%s\tfailed\t\t\t\t\t\t\t\t\n", s.Name)
 				continue

@@ -134,8 +134,11 @@ func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.Client
 // receive checks that a watcher gets all its events in one response, because they belong to one revision.
 func (d watchedDelete) receive(s pb.Watch_WatchClient) error {
 	r, err := s.Recv()
-	if err == nil && (len(r.Events) != d.keysPerWatcher || (r.Events[0].PrevKv != nil) != d.prevKV) {
-		err = fmt.Errorf("unexpected response with %d events", len(r.Events))
+	if err != nil {
+		return err
 	}
-	return err
+	if len(r.Events) != d.keysPerWatcher || (r.Events[0].PrevKv != nil) != d.prevKV {
+		return fmt.Errorf("unexpected response with %d events", len(r.Events))
+	}
+	return nil
 }

@@ -96,8 +96,10 @@ func run(dir, address string) error {
 	if err != nil {
 		return err
 	}
-	m, s := cmux.New(l), &store{pending: make(chan pendingPut, maxPending)}
-	grpcListener, httpListener := m.Match(cmux.HTTP2()), m.Match(cmux.Any())
+	m := cmux.New(l)
+	s := &store{pending: make(chan pendingPut, maxPending)}
+	grpcListener := m.Match(cmux.HTTP2())
+	httpListener := m.Match(cmux.Any())
 	g := grpc.NewServer(grpc.MaxConcurrentStreams(math.MaxUint32), grpc.ReadBufferSize(readBufferBytes),
 		grpc.NumStreamWorkers(streamWorkers))
 	pb.RegisterKVServer(g, s)

@@ -50,7 +50,8 @@ func writeArchive(w io.Writer, spec imageSpec) error {
 	if err != nil {
 		return err
 	}
-	configName, layerName := digest(config)+".json", layerID+"/layer.tar"
+	configName := digest(config) + ".json"
+	layerName := layerID + "/layer.tar"
 	manifest, err := json.Marshal([]any{map[string]any{
 		"Config": configName, "RepoTags": []string{spec.Tag}, "Layers": []string{layerName},
 	}})

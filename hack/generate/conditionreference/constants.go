@@ -70,10 +70,13 @@ func isConditionOrReason(s ast.Spec) bool {
 
 func parseBlock(d *ast.GenDecl) (block, error) {
 	var b block
-	text, prefix, verb := d.Doc.Text(), "Condition", " is "
+	text := d.Doc.Text()
+	prefix := "Condition"
+	verb := " is "
 	if rest, ok := strings.CutPrefix(text, "# "); ok {
 		b.heading, text, _ = strings.Cut(rest, "\n")
-		prefix, verb = "Reason", " means that "
+		prefix = "Reason"
+		verb = " means that "
 	}
 	b.text = joinLines(text)
 	firstSentence, _, _ := strings.Cut(b.text, ". ")

@@ -39,7 +39,8 @@ func run(ctx context.Context, binary, out string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	client, peer := freeport.On("127.0.0.1"), freeport.On("127.0.0.1")
+	client := freeport.On("127.0.0.1")
+	peer := freeport.On("127.0.0.1")
 	etcd := exec.CommandContext(ctx, binary, "--name=old", "--data-dir="+dir+"/data", "--log-level=error",
 		"--listen-client-urls=http://"+client, "--advertise-client-urls=http://"+client,
 		"--listen-peer-urls=http://"+peer, "--initial-advertise-peer-urls=http://"+peer, "--initial-cluster=old=http://"+peer)

@@ -51,7 +51,8 @@ func (f *filler) fill() {
 		}
 		f.leases = append(f.leases, l.ID)
 	}
-	c, ctx := f.c, f.ctx
+	c := f.c
+	ctx := f.ctx
 	f.recordError(c.RoleAdd(ctx, "root"))
 	f.recordError(c.UserAdd(ctx, "root", "of all"))
 	f.recordError(c.UserGrantRole(ctx, "root", "root"))

@@ -60,7 +60,8 @@ func run(plugin string, r *pluginpb.CodeGeneratorRequest, root string) error {
 		return err
 	}
 	cmd := exec.Command("go", "tool", plugin)
-	cmd.Stdin, cmd.Stderr = bytes.NewReader(in), os.Stderr
+	cmd.Stdin = bytes.NewReader(in)
+	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return err

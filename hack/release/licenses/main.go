@@ -107,7 +107,8 @@ func (c collection) addTree(component, root string) error {
 			return nil
 		}
 		text, err := fs.ReadFile(tree, path)
-		c[component+": "+path], found = string(text), true
+		c[component+": "+path] = string(text)
+		found = true
 		return err
 	})
 	if err != nil {

@@ -37,8 +37,9 @@ func newEnvironment(s settings) (e *environment, err error) {
 		e.label += "-keyspace"
 	}
 	e.builder = builder{scratch: s.scratch, logf: func(format string, args ...any) { fmt.Printf("    "+format+"\n", args...) }}
-	e.logDir, e.tempDir, e.binDir = filepath.Join(s.scratch, "out", e.label), filepath.Join(s.scratch, "t"),
-		filepath.Join(s.scratch, "run-"+e.label)
+	e.logDir = filepath.Join(s.scratch, "out", e.label)
+	e.tempDir = filepath.Join(s.scratch, "t")
+	e.binDir = filepath.Join(s.scratch, "run-"+e.label)
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -82,7 +83,8 @@ func (e *environment) linkBins() error {
 		if err != nil {
 			return err
 		}
-		links[serverName], links[memberName] = self, e.settings.server
+		links[serverName] = self
+		links[memberName] = e.settings.server
 	}
 	for name, target := range links {
 		if info, err := os.Stat(target); err != nil || info.Mode()&0o111 == 0 {
@@ -129,7 +131,8 @@ func (e *environment) runTests(ctx context.Context, s suite, names []string, ski
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	next, done := make(chan string), make(chan result)
+	next := make(chan string)
+	done := make(chan result)
 	var workers sync.WaitGroup
 	for range e.settings.parallel {
 		workers.Go(func() {

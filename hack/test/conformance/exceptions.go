@@ -96,7 +96,11 @@ func planTests(suite string, tests []string, list []exception, hasSubtest func(n
 			}
 			v.expectations[t] = e.expect
 		}
-		if matches == 0 || e.subtest != "" && !hasSubtest(e.subtest) {
+		found := matches > 0
+		if found && e.subtest != "" {
+			found = hasSubtest(e.subtest)
+		}
+		if !found {
 			return v, fmt.Errorf("left-out.txt: no test in suite %s matches %s %s", suite, e.name, e.subtest)
 		}
 	}

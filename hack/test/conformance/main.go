@@ -93,7 +93,9 @@ func run(ctx context.Context, s settings) error {
 		return err
 	}
 	selected := slices.DeleteFunc(slices.Clone(suites), func(t suite) bool {
-		return s.suite != "" && s.suite != t.name || s.fast && t.fast == ""
+		isOtherSuite := s.suite != "" && s.suite != t.name
+		tooSlow := s.fast && t.fast == ""
+		return isOtherSuite || tooSlow
 	})
 	if len(selected) == 0 {
 		return fmt.Errorf("no such suite: %s", s.suite)
@@ -103,7 +105,8 @@ func run(ctx context.Context, s settings) error {
 
 // runAll runs the suites on each engine, and prints a summary last, so that it is visible in truncated logs.
 func runAll(ctx context.Context, s settings, selected []suite, exceptions []exception) error {
-	begin, ok := time.Now(), true
+	begin := time.Now()
+	ok := true
 	var summary []string
 	for _, engine := range strings.Split(s.engine, ",") {
 		engineSettings := s
@@ -213,7 +216,8 @@ func (e *environment) runSuite(ctx context.Context, s suite, exceptions []except
 		return nil, nil
 	}
 	fmt.Printf("==> suite %s: %d tests on %s\n", s.name, len(names), e.label)
-	begin, done := time.Now(), 0
+	begin := time.Now()
+	done := 0
 	err = e.runTests(ctx, s, names, v.skip, func(r result) {
 		done++
 		t.add(r, v.expectations[r.name])

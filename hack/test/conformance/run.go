@@ -113,7 +113,8 @@ func (r *runner) createWorkDir(privateDir string) (string, error) {
 	if err := os.Mkdir(filepath.Join(privateDir, "t"), 0o755); err != nil {
 		return "", err
 	}
-	at, from := filepath.Join("w", "m"), r.root
+	at := filepath.Join("w", "m")
+	from := r.root
 	if err := os.MkdirAll(filepath.Join(privateDir, at), 0o755); err != nil {
 		return "", err
 	}
@@ -125,7 +126,8 @@ func (r *runner) createWorkDir(privateDir string) (string, error) {
 		if err := linkAll(from, filepath.Join(privateDir, at), step); err != nil {
 			return "", err
 		}
-		at, from = filepath.Join(at, step), filepath.Join(from, step)
+		at = filepath.Join(at, step)
+		from = filepath.Join(from, step)
 		if err := os.Mkdir(filepath.Join(privateDir, at), 0o755); err != nil {
 			return "", err
 		}

@@ -43,7 +43,9 @@ func startNeighbors(args ...string) error {
 		return err
 	}
 	cmd := exec.Command(self, append([]string{neighborsSubcommand}, args...)...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = r, os.Stdout, os.Stderr
+	cmd.Stdin = r
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	// Use a new session, so that the child outlives the server's session and can print the remaining output.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {

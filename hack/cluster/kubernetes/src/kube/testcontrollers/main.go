@@ -56,7 +56,8 @@ func newControllers() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			config.QPS, config.Burst = qps, burst
+			config.QPS = qps
+			config.Burst = burst
 			return run(command.Context(), config)
 		},
 	}
@@ -82,8 +83,10 @@ func run(ctx context.Context, config *rest.Config) error {
 	if err != nil {
 		return err
 	}
-	all, objects := informers.NewSharedInformerFactory(client, 0), metadatainformer.NewSharedInformerFactory(meta, 0)
-	core, apps := all.Core().V1(), all.Apps().V1()
+	all := informers.NewSharedInformerFactory(client, 0)
+	objects := metadatainformer.NewSharedInformerFactory(meta, 0)
+	core := all.Core().V1()
+	apps := all.Apps().V1()
 
 	claims, err := pvcprotection.NewPVCProtectionController(klog.FromContext(ctx), core.PersistentVolumeClaims(), core.Pods(), client)
 	if err != nil {
