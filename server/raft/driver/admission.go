@@ -40,7 +40,10 @@ func (d *Driver) Admit(term uint64) {
 
 // shouldDropMessage reports whether a message from a peer must be dropped.
 func (a *admissionGate) shouldDropMessage(m *raftpb.Message) bool {
-	return a.awaitingAdmission || m.GetType() == raftpb.MsgVote && m.GetTerm() <= a.lastNonVotingTerm
+	if a.awaitingAdmission {
+		return true
+	}
+	return m.GetType() == raftpb.MsgVote && m.GetTerm() <= a.lastNonVotingTerm
 }
 
 const (

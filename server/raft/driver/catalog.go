@@ -121,15 +121,18 @@ func (cat *Catalog) createKeyspace(ctx context.Context, caller auth.Identity, i 
 // is assigned to if that has not happened yet, and returns it from that group. It follows the keyspace if it
 // moves concurrently.
 func (cat *Catalog) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
-	first, origin := cat.first(), cmp.Or(k.Info().OriginalID, k.ID())
+	first := cat.first()
+	origin := cmp.Or(k.Info().OriginalID, k.ID())
 	for {
 		if k = first.stateMachine.Load().KeyspaceByOriginalID(origin); k == nil {
 			return nil, state.ErrKeyspaceNotFound
 		}
 		if d := cat.groups.driverForKeyspace(k); d != nil {
 			stored := d.stateMachine.Load().KeyspaceByID(k.ID())
-			if stored != nil && (stored.IsServable() || k.Stage().IsFilling()) {
-				return stored, nil
+			if stored != nil {
+				if stored.IsServable() || k.Stage().IsFilling() {
+					return stored, nil
+				}
 			}
 			var err error
 			if stored == nil {

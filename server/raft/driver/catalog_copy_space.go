@@ -17,7 +17,8 @@ func (cat *Catalog) checkSpaceForKeyspaceCopy(k *state.Keyspace) error {
 }
 
 func (cat *Catalog) checkCopyAgainst(space copyspace.Member, k *state.Keyspace) error {
-	m, op := cat.machine(), copyspace.Import
+	m := cat.machine()
+	op := copyspace.Import
 	if m.IsRestoreTarget(k) {
 		op = copyspace.Restore
 	}

@@ -60,7 +60,9 @@ func (cat *Catalog) deleteKeyspace(ctx context.Context, caller auth.Identity, id
 		d := cat.groups.driverForKeyspace(k)
 		// Wait for the keyspace and retry if this member has not opened its Raft group yet, or if that group
 		// has not yet applied a recent undelete of the keyspace.
-		if d == nil || !now.IsZero() && k.Stage() != state.StageImporting && !cat.groups.lookupKeyspaceInOwningGroup(k).HasKeyStore() {
+		awaitsUndelete := d != nil && !now.IsZero() && k.Stage() != state.StageImporting &&
+			!cat.groups.lookupKeyspaceInOwningGroup(k).HasKeyStore()
+		if d == nil || awaitsUndelete {
 			if _, err := cat.ensureKeyspaceInGroup(ctx, k); err != nil {
 				return false, err
 			}
@@ -89,8 +91,11 @@ func (cat *Catalog) deleteKeyspace(ctx context.Context, caller auth.Identity, id
 			// The deletion failed because the keyspace changed concurrently. Retry if its import has finished
 			// or if it has moved to another group, which gives it a new ID. Otherwise keep the error, even if
 			// another client has deleted and then undeleted the keyspace.
-			if now := cat.machine().KeyspaceByOriginalID(origin); now != nil && (abortsImport || now.ID() != k.ID()) {
-				continue
+			if current := cat.machine().KeyspaceByOriginalID(origin); current != nil {
+				moved := current.ID() != k.ID()
+				if abortsImport || moved {
+					continue
+				}
 			}
 		}
 		soft = !cat.machine().IsPermanentlyDeleted(k.ID())
@@ -129,7 +134,8 @@ func prepareKeyspaceDeletion(ctx context.Context, d *Driver, k *state.Keyspace, 
 // newDeleteKeyspaceCommand returns the command that deletes a keyspace from the catalog. Unless now is zero,
 // it is a soft deletion with that timestamp.
 func (cat *Catalog) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) state.Command {
-	rev, stored := int64(0), cat.groups.lookupKeyspaceInOwningGroup(k)
+	rev := int64(0)
+	stored := cat.groups.lookupKeyspaceInOwningGroup(k)
 	if stored.HasKeyStore() {
 		rev = stored.KV().Rev()
 	}

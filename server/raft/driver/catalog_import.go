@@ -79,7 +79,8 @@ func (cat *Catalog) AbortOrphanedImports(ctx context.Context) error {
 		return nil
 	}
 	active := cat.queryActiveImports(ctx)
-	now, lastActive := cat.first().cfg.Runtime.Now(), map[state.KeyspaceID]time.Time{}
+	now := cat.first().cfg.Runtime.Now()
+	lastActive := map[state.KeyspaceID]time.Time{}
 	var errs []error
 	for _, k := range unfinished {
 		last, known := cat.imports.lastActiveAtByKeyspace[k.ID()]
@@ -87,8 +88,11 @@ func (cat *Catalog) AbortOrphanedImports(ctx context.Context) error {
 			last = now
 		}
 		lastActive[k.ID()] = last
-		if active.mayBeImportingKeyspace(k.Info().Name) ||
-			active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !cat.isRestoreInFinalPhase(k) {
+		if active.mayBeImportingKeyspace(k.Info().Name) {
+			continue
+		}
+		inGracePeriod := active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod
+		if inGracePeriod && !cat.isRestoreInFinalPhase(k) {
 			continue
 		}
 		// Aborting the import deletes the keyspace from the cluster's catalog. The leader of the Raft group

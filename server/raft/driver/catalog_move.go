@@ -53,7 +53,8 @@ func (m *keyspaceMoveTracker) tryBeginMove(source state.KeyspaceID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.activeSourceIDs == nil {
-		m.activeSourceIDs, m.lastErrBySourceID = map[state.KeyspaceID]bool{}, map[state.KeyspaceID]error{}
+		m.activeSourceIDs = map[state.KeyspaceID]bool{}
+		m.lastErrBySourceID = map[state.KeyspaceID]error{}
 	}
 	if m.activeSourceIDs[source] {
 		return false
@@ -106,7 +107,8 @@ func (cat *Catalog) MoveKeyspace(ctx context.Context, caller auth.Identity, name
 	if max(k.Info().Group, state.FirstGroup) == to {
 		return nil
 	}
-	source, origin := k.ID(), cat.groups.OriginalKeyspaceID(k.ID())
+	source := k.ID()
+	origin := cat.groups.OriginalKeyspaceID(k.ID())
 	body, err := json.Marshal(keyspaceMoveRequest{caller, source, to})
 	if err != nil {
 		return err
@@ -204,7 +206,8 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	if m.source == nil || m.target == nil || !m.source.IsServable() {
 		return state.ErrKeyspaceNotFound // the keyspace was deleted, or this member lags behind
 	}
-	m.sourceDriver, m.targetDriver = m.catalog.groups.driverForKeyspace(m.source), m.catalog.groups.driverForKeyspace(m.target)
+	m.sourceDriver = m.catalog.groups.driverForKeyspace(m.source)
+	m.targetDriver = m.catalog.groups.driverForKeyspace(m.target)
 	defer func() {
 		// Abort the failed move, unless this member is stopping and so cannot propose anything.
 		if err != nil && ctx.Err() == nil {
@@ -217,7 +220,8 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	if m.sourceDriver == nil || m.targetDriver == nil {
 		return errGroupNotOpen
 	}
-	machine, keys := m.sourceDriver.stateMachine.Load(), m.source.KV()
+	machine := m.sourceDriver.stateMachine.Load()
+	keys := m.source.KV()
 	if !m.targetDriver.isFirstGroup() {
 		if err := m.createTargetKeyspace(ctx); err != nil {
 			return err
@@ -279,7 +283,8 @@ func (m *keyspaceMove) copyWhileWritable(ctx context.Context) (copied int64, err
 		if !rounds.isPaced() {
 			m.pacer = nil
 		}
-		bytes, put := 0, m.newChunkWriter(ctx)
+		bytes := 0
+		put := m.newChunkWriter(ctx)
 		copied, err = m.copyRevisions(ctx, copied, func(f state.ImportChunk) error {
 			for _, r := range f.RevisionRows {
 				bytes += len(r.Key) + len(r.Value)

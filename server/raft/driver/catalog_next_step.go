@@ -76,6 +76,7 @@ func nextStep(f keyspaceFacts) (step keyspaceStep, delayed bool) {
 		case state.StageLive, state.StageImporting, state.StageSoftDeleted:
 		}
 	}
+	mayBeLiveInGroup := f.inGroup == listed || f.inGroup == unknown
 	// A request passes inGroup == unknown, and so always gets the step that matches the catalog. Its member's copy of
 	// the group may be outdated, and only a committed step shows that the group agrees.
 	switch {
@@ -85,7 +86,7 @@ func nextStep(f keyspaceFacts) (step keyspaceStep, delayed bool) {
 	case f.isCatalogStale:
 	case f.inCatalog == listed && f.isAssigned && f.inGroup != listed:
 		return stepPlace, false
-	case f.inCatalog == softDeleted && (f.inGroup == listed || f.inGroup == unknown):
+	case f.inCatalog == softDeleted && mayBeLiveInGroup:
 		return stepSoftDelete, false
 	}
 	return stepNone, false
@@ -110,12 +111,17 @@ func observeCatalog(catalog *state.Machine, group state.GroupID, id state.Keyspa
 	// Read the applied index before the keyspace, so that the keyspace is at least as recent as that index.
 	o.catalogIndex, _ = catalog.AppliedIndexAndTerm()
 	if k := catalog.KeyspaceByID(id); k != nil {
-		o.inCatalog, o.entry, o.catalogIndex = listed, k.Info(), max(o.catalogIndex, k.UndeleteIndex())
+		o.inCatalog = listed
+		o.entry = k.Info()
+		o.catalogIndex = max(o.catalogIndex, k.UndeleteIndex())
 		o.isAssigned = o.entry.Group == group
 	} else if k := catalog.SoftDeletedKeyspaceByID(id); k != nil {
-		o.inCatalog, o.entry, o.catalogIndex = softDeleted, k.Info(), max(o.catalogIndex, k.SoftDeleteIndex())
+		o.inCatalog = softDeleted
+		o.entry = k.Info()
+		o.catalogIndex = max(o.catalogIndex, k.SoftDeleteIndex())
 	} else if catalog.IsPermanentlyDeleted(id) {
-		o.inCatalog, o.catalogIndex = gone, catalog.CatalogAppliedIndex()
+		o.inCatalog = gone
+		o.catalogIndex = catalog.CatalogAppliedIndex()
 	}
 	return o
 }
@@ -134,7 +140,9 @@ func observeAsLeader(
 		return o
 	}
 	i := k.Info()
-	o.inGroup, o.stage, o.frozenForID = listed, i.Stage(), i.FrozenForTargetID
+	o.inGroup = listed
+	o.stage = i.Stage()
+	o.frozenForID = i.FrozenForTargetID
 	switch o.stage {
 	case state.StageCopyFilling, state.StageCopyFilled:
 		// A restore may run on any member, so AbortOrphanedImports looks after it.

@@ -51,7 +51,8 @@ func (s *softDeletionTracker) observeDeletions(all []*state.Keyspace, now time.T
 // leader of the first Raft group purges a keyspace whose retention period has expired. In addition, any
 // member that is low on space purges the keyspace that was deleted first.
 func (cat *Catalog) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged bool, err error) {
-	all, first := cat.machine().SoftDeletedKeyspaces(), cat.first()
+	all := cat.machine().SoftDeletedKeyspaces()
+	first := cat.first()
 	if len(all) == 0 {
 		return false, nil
 	}
@@ -78,7 +79,8 @@ func (cat *Catalog) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purg
 func findExpiredSoftDeletion(all []*state.Keyspace, observedFor []time.Duration, now time.Time) (i *state.KeyspaceInfo, found bool) {
 	for n, k := range all {
 		age := now.Sub(time.UnixMilli(k.Info().DeletedAtUnixMillis))
-		if observedFor[n] >= SoftDeleteRetention || age >= SoftDeleteRetention && observedFor[n] >= minSoftDeleteAgeBeforePurge {
+		expiredByTimestamp := age >= SoftDeleteRetention && observedFor[n] >= minSoftDeleteAgeBeforePurge
+		if observedFor[n] >= SoftDeleteRetention || expiredByTimestamp {
 			return k.Info(), true
 		}
 	}

@@ -287,7 +287,8 @@ func New(cfg Config) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.raftGroup, d.startupCommitIndex = r, r.Status().CommitIndex
+	d.raftGroup = r
+	d.startupCommitIndex = r.Status().CommitIndex
 	events := raftgroup.WatchEventSink(groupEventRouter{cfg.EventSink, &cfg.Groups.watchHubs})
 	if cfg.WrapEventSink != nil {
 		events = cfg.WrapEventSink(events)
@@ -327,7 +328,8 @@ func (d *Driver) Start(p PeerTransport, peerURLs map[uint64][]string) {
 
 func (d *Driver) attachTransport(p PeerTransport, peerURLs map[uint64][]string) {
 	d.transport = p
-	d.leaseClock.stallTolerance, d.leaseClock.renewalsBlockedSince = d.leaseStallTolerance(), d.cfg.Runtime.Now()
+	d.leaseClock.stallTolerance = d.leaseStallTolerance()
+	d.leaseClock.renewalsBlockedSince = d.cfg.Runtime.Now()
 	d.addPeerURLs(peerURLs)
 	d.updateTransportPeers()
 }

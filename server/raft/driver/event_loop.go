@@ -309,7 +309,8 @@ func (d *Driver) stepApply() (more bool, err error) {
 			return false, err
 		}
 	}
-	begin, m := time.Now(), d.stateMachine.Load()
+	begin := time.Now()
+	m := d.stateMachine.Load()
 	before := m.CompactionStats()
 	if more, err = m.BackgroundStep(d.cfg.CompactionBatchRows, d.compactionScanQueue.push); err != nil {
 		return false, err

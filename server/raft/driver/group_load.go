@@ -36,12 +36,18 @@ func (l *groupWriteLoad) addWrittenBytes(bytes int64, now time.Time) (recent flo
 // catalog stores it that way.
 func (g *Groups) leastLoadedGroup() state.GroupID {
 	count := g.keyspaceCountByGroup()
-	best, minLoad, minCount := state.GroupID(0), math.Inf(1), 0
+	best := state.GroupID(0)
+	minLoad := math.Inf(1)
+	minCount := 0
 	for _, d := range g.Drivers() {
 		id := d.cfg.GroupID
 		steps := math.Floor(d.writeLoad.addWrittenBytes(0, d.cfg.Runtime.Now()) / writeLoadGranularityBytes)
-		if d.raftGroup.Status().LeaderID != 0 && (steps < minLoad || steps == minLoad && count[id] < minCount) {
-			best, minLoad, minCount = id, steps, count[id]
+		winsTie := steps == minLoad && count[id] < minCount
+		isLessLoaded := steps < minLoad || winsTie
+		if d.raftGroup.Status().LeaderID != 0 && isLessLoaded {
+			best = id
+			minLoad = steps
+			minCount = count[id]
 		}
 	}
 	if best == state.FirstGroup {

@@ -66,7 +66,8 @@ type catalogVersions struct {
 func (d *Driver) syncWithFirstGroup() {
 	f := &d.groupSync
 	if !d.raftGroup.Status().IsLeader() {
-		f.lastSyncedVersions, f.delayedSinceByKeyspace = catalogVersions{}, nil
+		f.lastSyncedVersions = catalogVersions{}
+		f.delayedSinceByKeyspace = nil
 		return
 	}
 	if f.proposalWaiter != nil {
@@ -78,7 +79,8 @@ func (d *Driver) syncWithFirstGroup() {
 			}
 			d.raftGroup.Proposals.Abandon(f.proposalWaiter)
 		}
-		f.proposalWaiter, f.ticksSinceProposal = nil, 0
+		f.proposalWaiter = nil
+		f.ticksSinceProposal = 0
 	}
 	var err error
 	if d.isFirstGroup() {
@@ -116,7 +118,8 @@ func (d *Driver) removeLeavingMember() error {
 // member may lag behind in those groups, so it first performs a linearizable read in each. It returns false
 // until it has opened all groups and those reads have completed.
 func (d *Driver) isMemberRemovedFromOtherGroups(id uint64) (bool, error) {
-	f, others := &d.groupSync, d.cfg.Groups.driversExceptFirst()
+	f := &d.groupSync
+	others := d.cfg.Groups.driversExceptFirst()
 	if len(others) < len(d.stateMachine.Load().AdditionalGroups()) {
 		return false, nil
 	}
@@ -170,7 +173,9 @@ func (d *Driver) transferLeadershipToNextVoter() {
 // syncMembers proposes the next membership change that brings this group closer to the cluster's membership,
 // as recorded in the first Raft group.
 func (d *Driver) syncMembers() (err error) {
-	catalog, local, s := d.firstGroupStateMachine(), d.stateMachine.Load(), d.raftGroup.Status()
+	catalog := d.firstGroupStateMachine()
+	local := d.stateMachine.Load()
+	s := d.raftGroup.Status()
 	n := membership.Reconciler{
 		DesiredMembers: catalog.Members(), CurrentConfState: local.ConfState(),
 		IsLeaving: func(id uint64) bool {
@@ -200,7 +205,8 @@ const deadLearnerThresholdElectionTimeouts = 30
 // syncKeyspaces compares this group's keyspaces with the cluster's keyspace catalog, and proposes the next
 // change that the group is missing.
 func (d *Driver) syncKeyspaces() (err error) {
-	catalog, local := d.firstGroupStateMachine(), d.stateMachine.Load()
+	catalog := d.firstGroupStateMachine()
+	local := d.stateMachine.Load()
 	catalogIndex, _ := catalog.AppliedIndexAndTerm()
 	versions := catalogVersions{catalog, local, catalog.CatalogChangeCount(), local.CatalogChangeCount()}
 	if d.groupSync.lastSyncedVersions == versions {
@@ -222,7 +228,9 @@ func (d *Driver) nextKeyspaceCommand(catalog, local *state.Machine) (c state.Com
 		isElsewhere := func(k *state.Keyspace) bool { return k.Info().Group != local.Group() }
 		all = slices.Concat(all, local.SoftDeletedKeyspaces(), slices.DeleteFunc(catalog.Keyspaces(), isElsewhere))
 	}
-	first, now, delayedSince := stepNone, d.cfg.Runtime.Now(), map[state.KeyspaceID]time.Time{}
+	first := stepNone
+	now := d.cfg.Runtime.Now()
+	delayedSince := map[state.KeyspaceID]time.Time{}
 	for _, k := range all {
 		o := observeAsLeader(catalog, local, &d.cfg.Groups.catalog.moves, k.ID())
 		step, delayed := nextStep(o.keyspaceFacts)
@@ -236,7 +244,8 @@ func (d *Driver) nextKeyspaceCommand(catalog, local *state.Machine) (c state.Com
 			}
 		}
 		if step < first {
-			first, c = step, o.command(step)
+			first = step
+			c = o.command(step)
 		}
 	}
 	d.groupSync.delayedSinceByKeyspace = delayedSince

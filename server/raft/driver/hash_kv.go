@@ -109,7 +109,8 @@ func (d *Driver) fetchPeerHashes(ctx context.Context, p PeerTransport, r hashKVR
 	hashes := make([]PeerHash, len(members))
 	var calls sync.WaitGroup
 	for i, m := range members {
-		hashes[i].MemberID, hashes[i].Err = m.ID, unresponsive[m.ID]
+		hashes[i].MemberID = m.ID
+		hashes[i].Err = unresponsive[m.ID]
 		if hashes[i].Err != nil {
 			continue
 		}
@@ -159,9 +160,11 @@ func (d *Driver) pingPeer(ctx context.Context, p PeerTransport, id uint64) bool 
 func (d *Driver) fetchPeerHash(ctx context.Context, p PeerTransport, id uint64, r hashKVRequest) (KeysHash, error) {
 	ctx, cancel := d.withPeerLivenessCheck(ctx, p, id)
 	defer cancel()
-	kind, request := peerCallKeyspaceHashKV, any(r)
+	kind := peerCallKeyspaceHashKV
+	request := any(r)
 	if r.KeyspaceID == state.DefaultKeyspace {
-		kind, request = peerCallHashKV, r.Revision
+		kind = peerCallHashKV
+		request = r.Revision
 	}
 	body, err := json.Marshal(request)
 	if err != nil {

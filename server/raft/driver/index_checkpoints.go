@@ -53,13 +53,18 @@ func (i *indexCheckpointSchedule) init(m *state.Machine) {
 
 func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.Time, idle bool) bool {
 	kv := m.KV()
-	keys, changed := kv.KeyCount(), kv.RowsWritten()-i.rowsWrittenAtCheckpoint
+	keys := kv.KeyCount()
+	changed := kv.RowsWritten() - i.rowsWrittenAtCheckpoint
 	if idle {
 		changed *= retention.IdleFlushDivisor
 	}
-	return keys >= minKeys && m.BackgroundWorkDone() && !kv.IsRetired() && !now.Before(i.earliestNextCheckpointAt) &&
-		(kv != i.lastCheckpointedStore || kv.CompactRev() != i.compactRevAtCheckpoint ||
-			changed >= int64(keys/checkpointChangedRowsDivisor))
+	mayCheckpoint := keys >= minKeys && m.BackgroundWorkDone() && !kv.IsRetired() &&
+		!now.Before(i.earliestNextCheckpointAt)
+	if !mayCheckpoint {
+		return false
+	}
+	return kv != i.lastCheckpointedStore || kv.CompactRev() != i.compactRevAtCheckpoint ||
+		changed >= int64(keys/checkpointChangedRowsDivisor)
 }
 
 // maybeWriteIndexCheckpoint is called before an engine flush, and writes an index checkpoint to a temporary
@@ -86,13 +91,15 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 	if !d.engineSwapMu.TryLock() { // skip the index checkpoint while a snapshot is being installed
 		return func(bool) {}
 	}
-	checkpoint, current := d.cfg.Engines.NewCheckpoint(), d.stateMachine.Load()
+	checkpoint := d.cfg.Engines.NewCheckpoint()
+	current := d.stateMachine.Load()
 	d.engineSwapMu.Unlock()
 	if current != m {
 		return func(bool) {}
 	}
 	kv := m.KV()
-	changed, compactRev := kv.RowsWritten(), kv.CompactRev()
+	changed := kv.RowsWritten()
+	compactRev := kv.CompactRev()
 	var err error
 	// If a compaction may have invalidated the previous checkpoint, remove it first, because the new one may
 	// need its space.
@@ -111,11 +118,15 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 			// One key has too many revisions for a checkpoint. Treat the checkpoint as written, because a retry
 			// is pointless until a compaction removes those revisions.
 			s := &d.checkpointSchedule
-			s.lastCheckpointedStore, s.rowsWrittenAtCheckpoint, s.compactRevAtCheckpoint = kv, changed, compactRev
+			s.lastCheckpointedStore = kv
+			s.rowsWrittenAtCheckpoint = changed
+			s.compactRevAtCheckpoint = compactRev
 		case err != nil:
 		case flushed:
 			s := &d.checkpointSchedule
-			s.lastCheckpointedStore, s.rowsWrittenAtCheckpoint, s.compactRevAtCheckpoint = kv, changed, compactRev
+			s.lastCheckpointedStore = kv
+			s.rowsWrittenAtCheckpoint = changed
+			s.compactRevAtCheckpoint = compactRev
 			err = checkpoint.Commit()
 		default:
 			err = checkpoint.Discard()

@@ -70,7 +70,8 @@ func (d *Driver) handleLeaderChange() {
 		return
 	}
 	if d.leaderState.leaseRegistries == nil || d.leaderState.leaderTerm != s.Term {
-		d.leaderState.leaseRegistries, d.leaderState.leaderTerm = nil, s.Term
+		d.leaderState.leaseRegistries = nil
+		d.leaderState.leaderTerm = s.Term
 		d.promoteLeaseRegistries()
 		d.cfg.Logger.Info("this member became the leader", "member", fmt.Sprintf("%x", d.cfg.ID), "term", s.Term)
 	} else if d.leaderState.catalogChangeCount != d.stateMachine.Load().CatalogChangeCount() {
@@ -165,7 +166,8 @@ func (d *Driver) TransferLeadership(ctx context.Context) error {
 // with the one that has been connected longest. On the leader, voters that have not stored all committed
 // entries come last, because their disks may be stalled.
 func (d *Driver) leaderTransferCandidates() []uint64 {
-	s, catalog := d.raftGroup.Status(), d.firstGroupStateMachine()
+	s := d.raftGroup.Status()
+	catalog := d.firstGroupStateMachine()
 	lagRank := func(id uint64) int {
 		if s.IsLeader() && s.MatchIndexByMember[id] < s.CommitIndex {
 			return 1
@@ -227,10 +229,11 @@ func (d *Driver) balanceLeaders() {
 		responsive := d.lastMessageTickByMember[id]+1 >= d.tickCount
 		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge,
 			leaderBalanceIntervalElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
-		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted &&
+		eligible := responsive && stable && s.MatchIndexByMember[id] >= prevCommitted &&
 			d.raftGroup.MemberMayHaveApplied(id, prevCommitted) &&
-			s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] &&
-			(target == 0 || groupsLed[id] < groupsLed[target]) {
+			s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID]
+		leadsFewest := target == 0 || groupsLed[id] < groupsLed[target]
+		if eligible && leadsFewest {
 			target = id
 		}
 	}

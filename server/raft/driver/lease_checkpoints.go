@@ -27,7 +27,8 @@ func (d *Driver) checkpointLeases() {
 	if d.cfg.LeaseCheckpointInterval == 0 {
 		return
 	}
-	l, m := &d.leaderState, d.stateMachine.Load()
+	l := &d.leaderState
+	m := d.stateMachine.Load()
 	_, appliedTerm := m.AppliedIndexAndTerm()
 	l.checkpointProposals = slices.DeleteFunc(l.checkpointProposals, func(p *leaseCheckpointProposal) bool {
 		return d.isLeaseCheckpointSettled(p, appliedTerm) && p.registry.FinishCheckpoints()
@@ -35,7 +36,8 @@ func (d *Driver) checkpointLeases() {
 	if appliedTerm != l.leaderTerm || m.FeatureLevel() < state.FeatureLevelLeaseCheckpoints {
 		return
 	}
-	now, budget := d.leaseClockNow(), maxLeaseCheckpointsPerTick
+	now := d.leaseClockNow()
+	budget := maxLeaseCheckpointsPerTick
 	for _, r := range l.leaseRegistries {
 		due := r.PollCheckpoints(now, d.cfg.LeaseCheckpointInterval, budget)
 		if len(due) == 0 {

@@ -32,7 +32,8 @@ func (c *leaseClock) update(now time.Time, committed, applied uint64, termApplie
 	defer c.mu.Unlock()
 	if termApplied && applied >= c.commitIndexToApply {
 		c.totalPauseDuration += c.currentPauseDuration(now)
-		c.renewalsBlockedSince, c.commitIndexToApply = now, committed
+		c.renewalsBlockedSince = now
+		c.commitIndexToApply = committed
 	}
 }
 

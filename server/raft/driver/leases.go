@@ -21,7 +21,8 @@ const (
 // another member is the leader when it commits, because only the current leader's expiry times are valid.
 func (d *Driver) expireLeases() {
 	budget := min(maxLeaseExpiriesPerEntry, max(1, int(maxLeaseExpiriesPerSecond*d.cfg.TickInterval/time.Second)))
-	now, first := d.leaseClockNow(), d.leaderState.nextLeaseRegistryIndex
+	now := d.leaseClockNow()
+	first := d.leaderState.nextLeaseRegistryIndex
 	for i := range d.leaderState.leaseRegistries {
 		at := (first + i) % len(d.leaderState.leaseRegistries)
 		if budget <= 0 {

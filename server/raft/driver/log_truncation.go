@@ -26,12 +26,14 @@ func (d *Driver) isFlushDue() bool {
 		growth = min(growth, s.MaxUnflushedBytes/2)
 	}
 	grown := d.groupLog.EntryBytesAfter(s.FlushedIndex)
+	if s.IsFlushDue && grown >= growth {
+		return true
+	}
 	// An idle member flushes its engine early, so that a restart has fewer entries to replay. That helps most
 	// if the flush also writes an index checkpoint, so the early flush waits until the next checkpoint is
 	// allowed.
-	return s.IsFlushDue && grown >= growth ||
-		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor &&
-			!d.cfg.Runtime.Now().Before(d.checkpointSchedule.earliestNextCheckpointAt)
+	return s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor &&
+		!d.cfg.Runtime.Now().Before(d.checkpointSchedule.earliestNextCheckpointAt)
 }
 
 // blocksWALSegmentReclaim reports whether a few entries of this group keep old WAL segments from being reclaimed.
@@ -44,7 +46,10 @@ func (d *Driver) flushWouldFreeWALSegments() bool {
 		return false
 	}
 	first, last := d.groupLog.FirstIndex(), d.logRetention.AppliedIndex()
-	return last >= first && (d.walHeadroomBytes() < 0 || d.truncationIndexToFreeWALSegments(first, last) > 0)
+	if last < first {
+		return false
+	}
+	return d.walHeadroomBytes() < 0 || d.truncationIndexToFreeWALSegments(first, last) > 0
 }
 
 // tickLogRetention is called on every tick. It wakes the flush goroutine if this group is idle, or if it

@@ -208,7 +208,8 @@ func (d *Driver) checkMemberChangeSafety(m *state.Machine, c state.MemberChange)
 func (d *Driver) describeVoter(m state.Member) membership.Voter {
 	v := membership.Voter{ID: m.ID, HasStarted: m.Name != ""}
 	if m.ID == d.cfg.ID {
-		v.IsConnected, v.IsHealthy = true, true
+		v.IsConnected = true
+		v.IsHealthy = true
 		return v
 	}
 	since := d.transport.ConnectedSince(m.ID)

@@ -106,7 +106,8 @@ func (d *Driver) addPeerURLs(members map[uint64][]string) {
 	changed := false
 	for id, urls := range members {
 		known := len(urls) == 0 || slices.Equal(c.discoveredURLsByMember[id], urls)
-		if !known && (len(c.discoveredURLsByMember) < maxDiscoveredPeers || c.discoveredURLsByMember[id] != nil) {
+		withinLimit := len(c.discoveredURLsByMember) < maxDiscoveredPeers || c.discoveredURLsByMember[id] != nil
+		if !known && withinLimit {
 			c.discoveredURLsByMember[id] = slices.Clone(urls)
 			changed = true
 		}

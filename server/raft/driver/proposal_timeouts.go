@@ -46,7 +46,8 @@ func (o *proposalTimeoutTimer) start(after time.Duration, end func()) {
 }
 
 func (d *Driver) expireProposals() {
-	o, limit := &d.proposalTimer, d.cfg.RequestTimeout
+	o := &d.proposalTimer
+	limit := d.cfg.RequestTimeout
 	o.mu.Lock()
 	// Clear the flag before scanning, so that a proposal that is added after the scan starts the timer again.
 	o.isArmed.Store(false)

@@ -86,7 +86,11 @@ func (b *raftInbox) addExitedPeer(peer uint64) {
 func (b *raftInbox) takeAll() (messages []*raftpb.Message, calls []func(*raftgroup.Group) error, exited []uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	messages, calls, exited = b.messages, b.raftCallbacks, b.exitedPeerIDs
-	b.messages, b.raftCallbacks, b.exitedPeerIDs = nil, nil, nil
+	messages = b.messages
+	calls = b.raftCallbacks
+	exited = b.exitedPeerIDs
+	b.messages = nil
+	b.raftCallbacks = nil
+	b.exitedPeerIDs = nil
 	return messages, calls, exited
 }

@@ -89,7 +89,8 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 
 // streamSnapshot sends the MsgSnap m, and the data that write produces.
 func (d *Driver) streamSnapshot(ctx context.Context, m *raftpb.Message, asFiles bool, write func(io.Writer) error) error {
-	started, log := time.Now(), d.cfg.Logger.With("peer", fmt.Sprintf("%x", m.GetTo()), "index", m.GetSnapshot().GetMetadata().GetIndex())
+	started := time.Now()
+	log := d.cfg.Logger.With("peer", fmt.Sprintf("%x", m.GetTo()), "index", m.GetSnapshot().GetMetadata().GetIndex())
 	log.Info("sending snapshot", "table-files", asFiles)
 	err := d.transport.SendSnapshot(ctx, m, func(w io.Writer) error { return write(leadershipCheckingWriter{w, d, m.GetTerm()}) })
 	if err == nil {
@@ -174,7 +175,9 @@ func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapsh
 	if err := d.cfg.Engines.NewCheckpoint().RemovePrevious(); err != nil {
 		d.logCheckpointFailure(err)
 	}
-	begin, src, store := time.Now(), bufio.NewReader(r), d.importRows
+	begin := time.Now()
+	src := bufio.NewReader(r)
+	store := d.importRows
 	if raftgroup.IsFileSnapshot(src) {
 		store = d.importFiles
 	}
@@ -207,7 +210,8 @@ func (d *Driver) importRows(m *raftpb.Message, r io.Reader) (*receivedSnapshot, 
 	timed := &flushTimingEngine{Engine: reserving}
 	index, term, err := raftgroup.ReadSnapshot(r, d.cfg.GroupID, timed)
 	md := m.GetSnapshot().GetMetadata()
-	if err == nil && (index != md.GetIndex() || term != md.GetTerm()) {
+	matchesMessage := index == md.GetIndex() && term == md.GetTerm()
+	if err == nil && !matchesMessage {
 		err = fmt.Errorf("%w: it contains index %d and term %d, but its Raft message has index %d and term %d",
 			raftgroup.ErrSnapshotCorrupt, index, term, md.GetIndex(), md.GetTerm())
 	}

@@ -59,7 +59,9 @@ func (d *Driver) importFiles(m *raftpb.Message, r io.Reader) (*receivedSnapshot,
 		return nil, err
 	}
 	at, err := state.ReadLogPosition(imp.Engine, d.cfg.GroupID)
-	if announced := m.GetSnapshot().GetMetadata().GetIndex(); err == nil && (at.Index < announced || at.Term > m.GetTerm()) {
+	announced := m.GetSnapshot().GetMetadata().GetIndex()
+	contradictsMessage := at.Index < announced || at.Term > m.GetTerm()
+	if err == nil && contradictsMessage {
 		err = fmt.Errorf("%w: it contains index %d and term %d, but the leader of term %d announced at least index %d",
 			raftgroup.ErrSnapshotCorrupt, at.Index, at.Term, m.GetTerm(), announced)
 	}

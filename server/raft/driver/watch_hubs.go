@@ -141,7 +141,8 @@ func (s *watchHubRegistry) handleCatalogChange() {
 	// The keyspace catalog may have changed if its change counter differs, or if a snapshot has replaced the
 	// state machine.
 	if changes := m.CatalogChangeCount(); m != s.lastSeenStateMachine || changes != s.lastCatalogChangeCount {
-		s.lastSeenStateMachine, s.lastCatalogChangeCount = m, changes
+		s.lastSeenStateMachine = m
+		s.lastCatalogChangeCount = changes
 		s.needsReconcile.Store(true)
 		next := make(chan struct{})
 		close(*s.catalogChangedCh.Swap(&next))

@@ -112,14 +112,16 @@ const readBufferBytes = 64 << 10
 // receiveMessages passes incoming messages to the handler until the connection fails, and sends keepalives in the
 // meantime.
 func (t *Transport) receiveMessages(conn net.Conn, r *bufio.Reader, from uint64) error {
-	stop, stopped := make(chan struct{}), make(chan struct{})
+	stop := make(chan struct{})
+	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		sendKeepalives(conn, stop)
 	}()
 	defer func() { close(stop); <-stopped }()
 	stream := newDeadlineReader(conn, r)
-	observer, counted := t.cfg.Observer.ForPeer(from), &countingReader{source: bufio.NewReaderSize(stream, readBufferBytes)}
+	observer := t.cfg.Observer.ForPeer(from)
+	counted := &countingReader{source: bufio.NewReaderSize(stream, readBufferBytes)}
 	frames := frameReader{source: counted, onProgress: func() { t.cfg.Handler.HandlePartialMessage(from) }}
 	for {
 		group, m, err := frames.readMessage()

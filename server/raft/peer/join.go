@@ -70,7 +70,8 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 			// Ignore this result: another URL has already responded, and the remaining requests were
 			// canceled.
 		case e == nil:
-			info, succeeded = i, true
+			info = i
+			succeeded = true
 			cancel()
 		default:
 			err = errors.Join(err, fmt.Errorf("%s: %w", url, e))
@@ -143,7 +144,8 @@ func (t *Transport) FetchMemberPeerURLs(ctx context.Context) (map[uint64][]strin
 		urls = append(urls, s.peerURLs...)
 	}
 	t.mu.Unlock()
-	members, errs := map[uint64][]string{}, []error(nil)
+	members := map[uint64][]string{}
+	var errs []error
 	fetchClusterFromAllURLs(ctx, t.cfg.Dialer, urls, func(u string, info ClusterInfo, err error) {
 		if err == nil && info.ClusterID != strconv.FormatUint(t.cfg.ClusterID, 16) {
 			err = fmt.Errorf("%w: it belongs to cluster %s", ErrIDMismatch, info.ClusterID)

@@ -30,7 +30,8 @@ func kernelRoundTripTime(raw syscall.RawConn) (took time.Duration, ok bool) {
 	err := raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		if err == nil && info.Rtt > 0 {
-			took, ok = time.Duration(info.Rtt)*time.Microsecond, true
+			took = time.Duration(info.Rtt) * time.Microsecond
+			ok = true
 		}
 	})
 	return took, ok && err == nil

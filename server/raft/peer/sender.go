@@ -210,7 +210,8 @@ func (s *streamSender) stopAfterDraining() {
 func (s *streamSender) dequeueBatch() []queuedMessage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n, bytes := 0, 0
+	n := 0
+	bytes := 0
 	for ; n < len(s.queue) && bytes < writeChunkBytes; n++ {
 		bytes += s.queue[n].sizeBytes
 	}
@@ -273,7 +274,8 @@ func (s *streamSender) handleDisconnect(err error) {
 		s.exitDetector.recordDialResult(err)
 	}
 	waiting := s.queue
-	s.queue, s.queueBytes = nil, 0
+	s.queue = nil
+	s.queueBytes = 0
 	s.dialAttemptCount++
 	draining := s.isDraining
 	s.mu.Unlock()
@@ -310,7 +312,8 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 	// Closing the connection stops readKeepalives; wait for it to return.
 	defer func() { cancel(); _ = conn.Close(); <-listening }()
 	s.mu.Lock()
-	s.connectedAt, s.exitDetector = time.Now(), peerExitDetector{}
+	s.connectedAt = time.Now()
+	s.exitDetector = peerExitDetector{}
 	s.mu.Unlock()
 	s.observer.SetConnected(true)
 	s.switchToNewURLs()

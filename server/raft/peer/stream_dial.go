@@ -91,7 +91,8 @@ type connectionOutage struct {
 // logOutage logs why the peer is unreachable, once that has lasted for outageLogDelay. This log line is
 // where to look if a cluster does not form.
 func (s *streamSender) logOutage(err error) {
-	o, now := &s.outageLogState, time.Now()
+	o := &s.outageLogState
+	now := time.Now()
 	if o.startedAt.IsZero() {
 		o.startedAt = now
 	}
@@ -102,7 +103,8 @@ func (s *streamSender) logOutage(err error) {
 	if now.Sub(o.startedAt) < outageLogDelay || now.Sub(o.lastLoggedAt) < interval {
 		return
 	}
-	o.lastLoggedAt, o.lastLoggedReason = now, err.Error()
+	o.lastLoggedAt = now
+	o.lastLoggedReason = err.Error()
 	advice := "check that the member is running and that its peer URLs are correct"
 	if errors.Is(err, ErrIDMismatch) {
 		advice = "all members of a cluster must start with the same --initial-cluster and --initial-cluster-token, and be restored " +

@@ -91,7 +91,8 @@ func (a *Applier) Apply(w *ApplyBatch) (ApplyResult, error) {
 		}
 		n := len(out.EntryResults)
 		a.publishBatchResults(out, entries[:n], ids[:n], &done)
-		entries, ids = entries[n:], ids[n:]
+		entries = entries[n:]
+		ids = ids[n:]
 	}
 	done.HasRequeuedProposals = a.proposals.requeueOverwrittenEntries(done.AppliedIndex)
 	a.reads.advanceAppliedIndex(done.AppliedIndex)

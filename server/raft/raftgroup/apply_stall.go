@@ -43,7 +43,10 @@ func (r *Group) addAppliedIndexToHeartbeatResp(m *raftpb.Message) {
 // not report its applied index.
 func (r *Group) MemberMayHaveApplied(id, index uint64) bool {
 	applied, answered := r.applyStallDetector.appliedIndexByPeer[id]
-	return answered && (applied == 0 || applied >= index)
+	if !answered {
+		return false
+	}
+	return applied == 0 || applied >= index
 }
 
 func (d *applyStallDetector) tick(r *Group) {
@@ -55,7 +58,9 @@ func (d *applyStallDetector) tick(r *Group) {
 	// diskStallDetector.
 	applicable := min(r.rawNode.BasicStatus().GetCommit(), r.storage.log.LastIndex())
 	if !r.isLeader || applied != d.lastAppliedIndex || applied >= applicable || r.diskStallDetector.isStalled() {
-		d.lastAppliedIndex, d.stalledTargetIndex, d.ticksBehindPeer = applied, 0, 0
+		d.lastAppliedIndex = applied
+		d.stalledTargetIndex = 0
+		d.ticksBehindPeer = 0
 		return
 	}
 	if d.stalledTargetIndex == 0 {

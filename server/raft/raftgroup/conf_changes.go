@@ -46,12 +46,14 @@ func (r *Group) proposeNextMemberChange() {
 func (r *Group) trackConfChanges(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if e.GetType() == raftpb.EntryConfChange {
-			r.lastConfChangeIndex, r.proposedConfChangeSeq = e.GetIndex(), 0
+			r.lastConfChangeIndex = e.GetIndex()
+			r.proposedConfChangeSeq = 0
 		}
 	}
 	if r.proposedConfChangeSeq != 0 && len(entries) > 0 {
 		r.Proposals.requeueMemberChange(r.proposedConfChangeSeq)
-		r.lastConfChangeIndex, r.proposedConfChangeSeq = entries[len(entries)-1].GetIndex(), 0
+		r.lastConfChangeIndex = entries[len(entries)-1].GetIndex()
+		r.proposedConfChangeSeq = 0
 	}
 }
 

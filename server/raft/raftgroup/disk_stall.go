@@ -43,7 +43,10 @@ func (d *diskStallDetector) tick(r *Group) {
 	// Try to transfer leadership twice in quick succession, and then pause. Each attempt resets Raft's
 	// CheckQuorum timer, so without pauses this leader would never notice that it has lost its quorum.
 	late := d.ticksSinceLastAppend - d.electionTicks
-	if round, phase := late/(3*d.electionTicks), late%(3*d.electionTicks); late >= 0 && (phase == 0 || phase == d.electionTicks/2) {
+	round := late / (3 * d.electionTicks)
+	phase := late % (3 * d.electionTicks)
+	isAttemptDue := phase == 0 || phase == d.electionTicks/2
+	if late >= 0 && isAttemptDue {
 		r.transferLeaderOnDiskStall(2*round + min(phase, 1))
 	}
 }

@@ -71,7 +71,9 @@ func (r *Group) HandlePeerExit(id uint64) error {
 	}
 	r.logger.Info("the leader's process has exited; starting an election", "member", formatMemberID(r.memberID),
 		"leader", formatMemberID(id))
-	e.remainingTicks, e.ticksUntilCampaign, e.candidateSupportTicksLeft = e.timeoutTicks, e.campaignRank(r.memberID), 0
+	e.remainingTicks = e.timeoutTicks
+	e.ticksUntilCampaign = e.campaignRank(r.memberID)
+	e.candidateSupportTicksLeft = 0
 	if m := e.pendingPreVote; m != nil {
 		return r.Step(m)
 	}
@@ -125,7 +127,8 @@ func (e *earlyElection) shouldPassMessageToRaft(r *Group, m *raftpb.Message) boo
 	case m.GetType() != raftpb.MsgPreVote:
 	case e.remainingTicks == 0:
 		if e.pendingPreVote == nil {
-			e.pendingPreVote, e.pendingPreVoteTicksLeft = m, campaignTimeoutTicks
+			e.pendingPreVote = m
+			e.pendingPreVoteTicksLeft = campaignTimeoutTicks
 		}
 	case !e.prefersCandidate(r, candidateFromMessage(m)):
 		return false
@@ -149,7 +152,8 @@ func (e *earlyElection) prefersCandidate(r *Group, c electionCandidate) bool {
 }
 
 func (e *earlyElection) supportCandidate(r *Group, c electionCandidate) {
-	e.supportedCandidate, e.candidateSupportTicksLeft = c, campaignTimeoutTicks
+	e.supportedCandidate = c
+	e.candidateSupportTicksLeft = campaignTimeoutTicks
 	e.postponeCampaign(r)
 }
 

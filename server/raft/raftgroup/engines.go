@@ -80,7 +80,8 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 		newest = max(newest, other)
 		return other != n
 	})
-	e.currentEngineNumber, e.nextEngineNumber = n, n+1
+	e.currentEngineNumber = n
+	e.nextEngineNumber = n + 1
 	if e.CleanupErr != nil {
 		// Number new engines above the directories that could not be removed, since an import needs an empty one.
 		e.nextEngineNumber = newest + 1
@@ -190,10 +191,12 @@ func (e *Engines) removeMatchingEngines(names []string, match func(n uint64) boo
 	for _, name := range names {
 		digits, unfinished := strings.CutSuffix(name, indexCheckpointSuffix+tempFileSuffix)
 		n, err := strconv.ParseUint(strings.TrimSuffix(digits, indexCheckpointSuffix), 10, 64)
-		if err != nil || !unfinished && !match(n) {
+		if err != nil {
 			continue
 		}
-		errs = append(errs, e.fs.RemoveAll(path.Join(e.dir, name)))
+		if unfinished || match(n) {
+			errs = append(errs, e.fs.RemoveAll(path.Join(e.dir, name)))
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -224,7 +227,8 @@ func (e *Engines) readCurrentFile() (uint64, error) {
 	text, newline := strings.CutSuffix(string(b), "\n")
 	digits, sum, summed := strings.Cut(text, " ")
 	n, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || n == 0 || !newline || (summed && sum != currentFileChecksum(digits)) {
+	checksumMismatch := summed && sum != currentFileChecksum(digits)
+	if err != nil || n == 0 || !newline || checksumMismatch {
 		return 0, e.newCorruptionError("the file contains %q instead of an engine number and its checksum", b)
 	}
 	return n, nil

@@ -52,7 +52,10 @@ func (l *fairProposalQueue) hasCapacityFor(id state.KeyspaceID, limitBytes int) 
 		return true
 	}
 	p := l.pendingUsageByKeyspace[id]
-	return p == nil || p.commandCount < maxPendingProposals/keyspacePendingLimitDivisor &&
+	if p == nil {
+		return true
+	}
+	return p.commandCount < maxPendingProposals/keyspacePendingLimitDivisor &&
 		p.sizeBytes < limitBytes/keyspacePendingLimitDivisor
 }
 
@@ -104,7 +107,8 @@ func (l *fairProposalQueue) pushFront(waiters []*ProposalWaiter) {
 			}
 		}
 		a := l.queueForKeyspace(id)
-		a.waiters, waiters = append(same, a.waiters...), others
+		a.waiters = append(same, a.waiters...)
+		waiters = others
 	}
 }
 
@@ -155,14 +159,20 @@ const maxReusedCommandSliceCap = 1024
 func (e *entryBuilder) reset() {
 	clear(e.commands)
 	clear(e.waiters)
-	if e.commands, e.waiters, e.sizeBytes = e.commands[:0], e.waiters[:0], 0; cap(e.commands) > maxReusedCommandSliceCap {
+	e.commands = e.commands[:0]
+	e.waiters = e.waiters[:0]
+	e.sizeBytes = 0
+	if cap(e.commands) > maxReusedCommandSliceCap {
 		*e = entryBuilder{}
 	}
 }
 
 // hasRoomFor reports whether a command fits into the entry. Any command fits into an empty entry.
 func (e *entryBuilder) hasRoomFor(w *ProposalWaiter) bool {
-	return len(e.commands) == 0 || e.sizeBytes+w.command.SizeBytes() <= maxEntryBytes && len(e.commands) < maxEntryCommands
+	if len(e.commands) == 0 {
+		return true
+	}
+	return e.sizeBytes+w.command.SizeBytes() <= maxEntryBytes && len(e.commands) < maxEntryCommands
 }
 
 // fillEntry moves queued commands into the entry e until it is full or the queues are empty. It discards the
@@ -200,7 +210,8 @@ func (a *keyspaceProposalQueue) fillEntry(e *entryBuilder, maxBytes int) (more b
 		if more = e.hasRoomFor(w); !more || maxBytes <= 0 {
 			break
 		}
-		e.commands, e.waiters = append(e.commands, w.command), append(e.waiters, w)
+		e.commands = append(e.commands, w.command)
+		e.waiters = append(e.waiters, w)
 		e.sizeBytes += w.command.SizeBytes()
 		maxBytes -= w.command.SizeBytes() + commandOverheadBytes
 		taken++

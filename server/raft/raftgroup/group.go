@@ -100,7 +100,9 @@ func New(c Config) (*Group, error) {
 	if hard == nil {
 		hard = &raftpb.HardState{}
 	}
-	term, vote, commit := hard.GetTerm(), hard.GetVote(), max(hard.GetCommit(), applied)
+	term := hard.GetTerm()
+	vote := hard.GetVote()
+	commit := max(hard.GetCommit(), applied)
 	if commit > c.Log.LastIndex() {
 		return nil, fmt.Errorf("%w: index %d was committed, but the log ends at %d", ErrLogInconsistent, commit, c.Log.LastIndex())
 	}
@@ -307,7 +309,7 @@ func (r *Group) proposeCommands() {
 	// On the leader, commands stay queued while a WAL append is pending, and are then batched into one entry.
 	// This gives group commit without a timer. Proposals forwarded by other members may keep appends pending
 	// indefinitely, so mayProposeWhileAppendPending ends the wait as soon as one append has completed.
-	for (r.pendingAppendCount == 0 || r.mayProposeWhileAppendPending || !r.isLeader) && !r.proposalRetries.sentProbeThisTick {
+	for !r.awaitsGroupCommit() && !r.proposalRetries.sentProbeThisTick {
 		data, seq := r.Proposals.buildNextEntry()
 		if data == nil {
 			break
@@ -322,6 +324,11 @@ func (r *Group) proposeCommands() {
 		}
 		r.proposalRetries.sentProbeThisTick = r.proposalRetries.isLeaderUnreachable
 	}
+}
+
+// awaitsGroupCommit reports whether the leader keeps commands queued until a pending WAL append completes.
+func (r *Group) awaitsGroupCommit() bool {
+	return r.pendingAppendCount != 0 && !r.mayProposeWhileAppendPending && r.isLeader
 }
 
 // requestReadIndex starts a ReadIndex round if reads are queued. If retry is true, it resends the request of
@@ -360,12 +367,14 @@ func (r *Group) isReadIndexUnsafe() bool {
 
 // logLeaderChange logs a leader change with the same wording as etcd, which operators search for.
 func (r *Group) logLeaderChange(to uint64) {
-	change, who := "changed leader from "+formatMemberID(r.leaderID)+" to", to
+	change := "changed leader from " + formatMemberID(r.leaderID) + " to"
+	who := to
 	switch {
 	case r.leaderID == 0:
 		change = "elected leader"
 	case to == 0:
-		change, who = "lost leader", r.leaderID
+		change = "lost leader"
+		who = r.leaderID
 	}
 	term := r.rawNode.BasicStatus().HardState.GetTerm()
 	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", formatMemberID(r.memberID), change, formatMemberID(who), term),
@@ -392,7 +401,8 @@ func (r *Group) updateSoftState(s raft.SoftState, firstSeq uint64) {
 	}
 	r.leaderID = s.Lead
 	r.leaderChangeCount++
-	r.proposalRetries.isLeaderUnreachable, r.proposalRetries.sentProbeThisTick = false, false
+	r.proposalRetries.isLeaderUnreachable = false
+	r.proposalRetries.sentProbeThisTick = false
 	r.earlyElection.pendingPreVote = nil // discard the saved pre-vote request, which was meant to replace the previous leader
 	r.requestReadIndex(true)
 }
@@ -403,7 +413,8 @@ func (r *Group) newAppendBatch(m *raftpb.Message) *AppendBatch {
 	if m.Term != nil {
 		a.WALWrite.HardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 		a.termOrVoteChanged = m.GetTerm() != r.term || m.GetVote() != r.votedForID
-		r.term, r.votedForID = m.GetTerm(), m.GetVote()
+		r.term = m.GetTerm()
+		r.votedForID = m.GetVote()
 	}
 	if raft.IsEmptySnap(a.Snapshot) {
 		a.Snapshot = nil
@@ -430,7 +441,8 @@ func (r *Group) newApplyBatch(m *raftpb.Message) *ApplyBatch {
 // waiting for it.
 func (r *Group) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
 	r.pendingAppendCount--
-	r.mayProposeWhileAppendPending = r.pendingAppendCount > 0 && (r.mayProposeWhileAppendPending || len(a.WALWrite.Entries) > 0)
+	entriesAppended := r.mayProposeWhileAppendPending || len(a.WALWrite.Entries) > 0
+	r.mayProposeWhileAppendPending = r.pendingAppendCount > 0 && entriesAppended
 	r.diskStallDetector.ticksSinceLastAppend = 0
 	var out []*raftpb.Message
 	for _, m := range a.messagesAfterSync {

@@ -22,7 +22,9 @@ func (r *Group) HandlePartialMessage(from uint64) error {
 		m.Type = raftpb.MsgApp.Enum()
 	case isTracked:
 		// This member is the leader, since only a leader tracks the progress of peers.
-		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(staleRejectionIndex(progress))
+		m.Type = raftpb.MsgAppResp.Enum()
+		m.Reject = new(true)
+		m.Index = new(staleRejectionIndex(progress))
 	default:
 		return nil
 	}

@@ -82,7 +82,8 @@ func (p *ProposalTracker) observeAppend(entries ...*raftpb.Entry) {
 			newestSeq = max(newestSeq, firstSeq)
 			p.mu.Lock()
 			if e := p.inflightEntriesBySeq[firstSeq]; e != nil {
-				e.logIndex, e.disconnectWhileInFlight = entry.GetIndex(), nil
+				e.logIndex = entry.GetIndex()
+				e.disconnectWhileInFlight = nil
 			}
 			p.mu.Unlock()
 		}

@@ -103,7 +103,8 @@ func (p *ProposalTracker) Add(c state.Command) (*ProposalWaiter, error) {
 // AddAsync queues a command whose reply is delivered to receiver, unless Abandon is called first. The caller
 // allocates w, which may be embedded in the receiver.
 func (p *ProposalTracker) AddAsync(w *ProposalWaiter, c state.Command, receiver ReplyReceiver) error {
-	w.command, w.receiver = c, receiver
+	w.command = c
+	w.receiver = receiver
 	if w.StartedAt.IsZero() {
 		w.StartedAt = time.Now()
 	}
@@ -173,7 +174,8 @@ func (p *ProposalTracker) abandon(w *ProposalWaiter) ReplyReceiver {
 	if p.abandonedWaiterCount++; p.abandonedWaiterCount > abandonedWaiterSweepThreshold+
 		(p.queuedCommands.len()+len(p.queuedMemberChanges))/2 {
 		p.queuedCommands.removeFinishedWaiters()
-		p.queuedMemberChanges, p.abandonedWaiterCount = removeFinishedWaiters(p.queuedMemberChanges), 0
+		p.queuedMemberChanges = removeFinishedWaiters(p.queuedMemberChanges)
+		p.abandonedWaiterCount = 0
 	}
 	return receiver
 }
@@ -212,7 +214,8 @@ func (p *ProposalTracker) finishWaiter(w *ProposalWaiter) {
 	}
 	p.pendingCount.Add(-1)
 	p.pendingBytes -= w.command.SizeBytes()
-	w.command.Body, w.command.RewrittenValueBytes = nil, 0
+	w.command.Body = nil
+	w.command.RewrittenValueBytes = 0
 	if e := w.entry; e != nil {
 		if e.unfinishedWaiterCount--; e.unfinishedWaiterCount == 0 {
 			delete(p.inflightEntriesBySeq, e.firstSeq)
@@ -236,7 +239,8 @@ func (p *ProposalTracker) Stop() {
 	p.mu.Lock()
 	p.stopped = true
 	all := append(p.queuedCommands.takeAll(), p.queuedMemberChanges...)
-	p.queuedMemberChanges, p.abandonedWaiterCount = nil, 0
+	p.queuedMemberChanges = nil
+	p.abandonedWaiterCount = 0
 	for _, e := range p.inflightEntriesBySeq {
 		all = append(all, e.waiters...)
 	}

@@ -103,7 +103,8 @@ func (r *ReadIndexTracker) Abandon(c <-chan error) {
 		_, isAbandoned := r.abandonedReadChs[c]
 		return isAbandoned
 	}
-	r.queuedReadChs, r.inflightReadChs = slices.DeleteFunc(r.queuedReadChs, isAbandoned), slices.DeleteFunc(r.inflightReadChs, isAbandoned)
+	r.queuedReadChs = slices.DeleteFunc(r.queuedReadChs, isAbandoned)
+	r.inflightReadChs = slices.DeleteFunc(r.inflightReadChs, isAbandoned)
 	for i := range r.confirmedRounds {
 		r.confirmedRounds[i].waiterChs = slices.DeleteFunc(r.confirmedRounds[i].waiterChs, isAbandoned)
 	}
@@ -148,7 +149,9 @@ func (r *ReadIndexTracker) Stop() {
 			c <- ErrStopped
 		}
 	}
-	r.queuedReadChs, r.inflightReadChs, r.confirmedRounds = nil, nil, nil
+	r.queuedReadChs = nil
+	r.inflightReadChs = nil
+	r.confirmedRounds = nil
 }
 
 // startRound starts a ReadIndex round if reads are queued and no round is in flight. If retry is true and a
@@ -166,7 +169,8 @@ func (r *ReadIndexTracker) startRound(retry bool) []byte {
 	if len(r.inflightReadChs) > 0 {
 		r.retryCount++ // reuse the ReadIndex request's sequence number, so that a late response to the first attempt still counts
 	} else {
-		r.inflightReadChs, r.queuedReadChs = r.queuedReadChs, nil
+		r.inflightReadChs = r.queuedReadChs
+		r.queuedReadChs = nil
 		r.inflightRoundSeq++
 	}
 	r.inflightRoundTicks = 0
@@ -181,7 +185,8 @@ func (r *ReadIndexTracker) startRound(retry bool) []byte {
 func (r *ReadIndexTracker) setSoleVoter(alone bool, committed uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.isSoleVoter, r.commitIndex = alone, committed
+	r.isSoleVoter = alone
+	r.commitIndex = committed
 }
 
 // tick advances the retry timer by one tick, and reports whether the ReadIndex request in flight should be

@@ -42,7 +42,8 @@ func GroupLog(log Log, id state.GroupID) *wal.Group { return log.Group(wal.Group
 // flush.
 func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64, truncationIndex func(durable uint64) uint64) error {
 	group := GroupLog(log, m.Group())
-	durable, worthFlushing := flushed, isWorthFlushing(group, m, flushed)
+	durable := flushed
+	worthFlushing := isWorthFlushing(group, m, flushed)
 	var checkpointErr error
 	if worthFlushing {
 		if checkpointErr = engines.RemoveCheckpointIfDiskFull(); checkpointErr != nil && !errors.Is(checkpointErr, ErrNoCheckpointSpace) {
@@ -66,7 +67,8 @@ func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64,
 
 func isWorthFlushing(log *wal.Group, m *state.Machine, flushed uint64) bool {
 	applied, _ := m.AppliedIndexAndTerm()
-	cost, unflushed := m.FlushCostBytes(), log.EntryBytesAfter(flushed)
+	cost := m.FlushCostBytes()
+	unflushed := log.EntryBytesAfter(flushed)
 	switch {
 	case applied == 0, applied == m.CheckpointAppliedIndex(), cost > maxShutdownFlushBytes:
 		return false

@@ -95,8 +95,8 @@ func (r *Group) HandleUnsentProposal(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := r.Proposals.isOwnEntry(e); own {
 			r.Proposals.markUnsent(seq)
-			r.proposalRetries.localProposalSeqs, r.proposalRetries.isLeaderUnreachable =
-				append(r.proposalRetries.localProposalSeqs, seq), true
+			r.proposalRetries.localProposalSeqs = append(r.proposalRetries.localProposalSeqs, seq)
+			r.proposalRetries.isLeaderUnreachable = true
 		}
 	}
 }
@@ -107,6 +107,7 @@ func (r *Group) HandleUnsentProposal(entries []*raftpb.Entry) {
 // entries that other members had forwarded.
 func (r *Group) HandleProcessPause() {
 	b := &r.proposalRetries
-	b.forwardedEntries, b.forwardedBytes = nil, 0
+	b.forwardedEntries = nil
+	b.forwardedBytes = 0
 	b.pausedUntilTick = b.currentTick + max(2, b.electionTicks/2)
 }

@@ -94,7 +94,8 @@ func (r *snapshotReader) readSpace(s engine.Space, put func(key, value []byte) e
 		if err := put(key, value); err != nil {
 			return err
 		}
-		previousKey, r.unread = append(previousKey[:0], key...), rest
+		previousKey = append(previousKey[:0], key...)
+		r.unread = rest
 		r.itemCount++
 	}
 	return nil

@@ -40,7 +40,8 @@ func (r *Group) forceVoteForLastVoter(m *raftpb.Message) *raftpb.Message {
 		return m
 	}
 	m = proto.CloneOf(m)
-	m.LogTerm, m.Index = m.Term, proto.Uint64(math.MaxUint64)
+	m.LogTerm = m.Term
+	m.Index = proto.Uint64(math.MaxUint64)
 	return m
 }
 

@@ -16,12 +16,14 @@ func (l *Log) needsDiskWrite(writes []Write) bool {
 		if len(w.Entries) > 0 || w.ResetTo != nil {
 			return true
 		}
-		g, hard := l.Group(w.GroupID), hardStateFromProto(w.HardState)
+		g := l.Group(w.GroupID)
+		hard := hardStateFromProto(w.HardState)
 		if hard == (hardState{}) {
 			continue
 		}
-		if hard.term != g.latestHardState.term || hard.vote != g.latestHardState.vote ||
-			(w.SyncCommitIndex && hard.commit > g.durableState.hardState.commit) {
+		termOrVoteChanged := hard.term != g.latestHardState.term || hard.vote != g.latestHardState.vote
+		mustSyncCommit := w.SyncCommitIndex && hard.commit > g.durableState.hardState.commit
+		if termOrVoteChanged || mustSyncCommit {
 			return true
 		}
 	}
@@ -181,7 +183,8 @@ func (l *Log) addWriteRecords(g *Group, w *Write) error {
 // true, the record also carries the group's latest hard state, unless that is already recorded.
 func (l *Log) addRecord(g *Group, c record, withHard bool) error {
 	c.groupID = g.id
-	if withHard && (g.latestHardState != g.durableState.hardState || c.kind == recordHardState) {
+	needsHardState := g.latestHardState != g.durableState.hardState || c.kind == recordHardState
+	if withHard && needsHardState {
 		hard := g.latestHardState
 		c.hardState = &hard
 	}

@@ -78,7 +78,9 @@ func (d *payloadDecoder) readPosition() Position {
 }
 
 func (d *payloadDecoder) readEntries(c *record) {
-	first, count, zero := d.readUint64(), d.readUint32(), d.readUint32()
+	first := d.readUint64()
+	count := d.readUint32()
+	zero := d.readUint32()
 	if d.isMalformed || zero != 0 || count == 0 || int64(count) > int64(len(d.unread)/entryHeaderBytes) ||
 		first == 0 || first+uint64(count) < first {
 		d.isMalformed = true
@@ -87,7 +89,8 @@ func (d *payloadDecoder) readEntries(c *record) {
 	c.entries = make([]*raftpb.Entry, count)
 	c.entryExtents = make([]entryExtent, count)
 	for i := range c.entries {
-		before, offset := d.unread, d.segmentOffset
+		before := d.unread
+		offset := d.segmentOffset
 		c.entries[i] = d.readEntry(first + uint64(i))
 		if d.isMalformed {
 			return
@@ -106,19 +109,25 @@ type entryWithFieldStorage struct {
 }
 
 func (d *payloadDecoder) readEntry(index uint64) *raftpb.Entry {
-	term, length, meta := d.readUint64(), d.readUint32(), d.readBytes(4)
+	term := d.readUint64()
+	length := d.readUint32()
+	meta := d.readBytes(4)
 	if d.isMalformed || meta[1]&^knownEntryFlags != 0 || meta[2] != 0 || meta[3] != 0 {
 		d.isMalformed = true
 		return nil
 	}
 	data := d.readBytes(int(length))
-	hasType, hasData := meta[1]&entryFlagHasType != 0, meta[1]&entryFlagHasData != 0
-	if d.isMalformed || length > 0 && !hasData || meta[0] != 0 && !hasType {
+	hasType := meta[1]&entryFlagHasType != 0
+	hasData := meta[1]&entryFlagHasData != 0
+	unexpectedData := length > 0 && !hasData
+	unexpectedType := meta[0] != 0 && !hasType
+	if d.isMalformed || unexpectedData || unexpectedType {
 		d.isMalformed = true
 		return nil
 	}
 	box := &entryWithFieldStorage{term: term, index: index, entryType: raftpb.EntryType(meta[0])}
-	box.entry.Term, box.entry.Index = &box.term, &box.index
+	box.entry.Term = &box.term
+	box.entry.Index = &box.index
 	if hasType {
 		box.entry.Type = &box.entryType
 	}

@@ -208,7 +208,8 @@ func (g *Group) addEntries(c *record, seg *segment, cacheLimit int64) {
 func (g *Group) evictOldestEntries(n int) {
 	clear(g.entryCache[:n])
 	if n == len(g.entryCache) {
-		n, g.entryCache = 0, g.entryCache[:0] // reuse the slice's capacity
+		n = 0
+		g.entryCache = g.entryCache[:0] // reuse the slice's capacity
 	}
 	g.entryCache = g.entryCache[n:]
 }
@@ -258,8 +259,11 @@ func (g *Group) dropEntriesThrough(at Position) {
 }
 
 func (g *Group) dropAllEntries(at Position) {
-	g.lastCompacted, g.entryLocations, g.compactedBytes = at, nil, 0
-	g.entryCache, g.entryCacheBytes = nil, 0
+	g.lastCompacted = at
+	g.entryLocations = nil
+	g.compactedBytes = 0
+	g.entryCache = nil
+	g.entryCacheBytes = 0
 }
 
 // compact hides the entries up to index from readers. If enqueue is true, the caller must add the group to

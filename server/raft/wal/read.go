@@ -108,7 +108,9 @@ func forEachSegment(locations []entryLocation, fn func(*segment)) {
 // same file, with one disk read. It appends them to dst. index is the Raft index of the first entry.
 func readAdjacentEntries(dst []*raftpb.Entry, index uint64, locations []entryLocation) ([]*raftpb.Entry, error) {
 	first := locations[0]
-	start, end, n := first.segmentOffset, first.endOffset(), 1
+	start := first.segmentOffset
+	end := first.endOffset()
+	n := 1
 	for n < len(locations) {
 		p := locations[n]
 		if p.seg != first.seg || p.segmentOffset < end || p.segmentOffset-end > maxReadGapBytes ||

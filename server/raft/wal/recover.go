@@ -167,7 +167,8 @@ func (l *Log) openSegment(seq uint64, first bool, prev *segmentReplayer) (*segme
 		return nil, fmt.Errorf("%s: offset 0: %w", s.path, err)
 	}
 	if first {
-		l.checksumSalt, l.nextAppendNumber = uint32(h.checksumEpoch>>32), h.firstAppendNumber
+		l.checksumSalt = uint32(h.checksumEpoch >> 32)
+		l.nextAppendNumber = h.firstAppendNumber
 	}
 	if prev != nil && prev.endsWithSyncMark && h.firstAppendNumber == l.nextAppendNumber-1 {
 		// The previous segment ends with a sync mark (an empty record) that was never synced. The first

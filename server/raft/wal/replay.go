@@ -40,7 +40,8 @@ func (r *segmentReplayer) replay() error {
 			}
 		}
 		r.endsWithSyncMark = len(r.pendingRecords) == 1 && r.pendingRecords[0].kind == recordSyncMark
-		r.lastAppendOffset, r.seg.endOffset = r.seg.endOffset, end
+		r.lastAppendOffset = r.seg.endOffset
+		r.seg.endOffset = end
 		r.log.nextAppendNumber++
 	}
 }
@@ -243,7 +244,8 @@ func (w *readAheadBuffer) readBytesAt(at int64, n int) ([]byte, error) {
 		if int64(cap(w.buf)) < length {
 			w.buf = make([]byte, length)
 		}
-		w.bufStartOffset, w.buf = at, w.buf[:length]
+		w.bufStartOffset = at
+		w.buf = w.buf[:length]
 		if _, err := w.file.ReadAt(w.buf, at); err != nil {
 			w.buf = w.buf[:0]
 			return nil, fmt.Errorf("read log segment: %w", err)

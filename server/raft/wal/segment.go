@@ -155,12 +155,14 @@ func (l *Log) reclaimSegments() error {
 // oldestNeededSegmentSeq returns the sequence number of the oldest segment that holds uncompacted entries of
 // any group. It also updates the result of PinsSegments for each group.
 func (l *Log) oldestNeededSegmentSeq() uint64 {
-	groups, last := l.sortedGroups(), l.tailSegment().seq
+	groups := l.sortedGroups()
+	last := l.tailSegment().seq
 	oldest := last
 	for _, g := range groups {
 		pinned := uint64(0)
 		if g.firstNeededSegmentSeq != 0 {
-			oldest, pinned = min(oldest, g.firstNeededSegmentSeq), last-g.firstNeededSegmentSeq
+			oldest = min(oldest, g.firstNeededSegmentSeq)
+			pinned = last - g.firstNeededSegmentSeq
 		}
 		sparse := g.EntryBytesAfter(0) < int64(pinned)*l.opts.SegmentSizeBytes/int64(pinnedSegmentUsageDivisor*len(groups))
 		g.pinsSegments.Store(pinned >= minPinnedSegments && sparse)

@@ -25,7 +25,8 @@ func (s *groupLogState) applyRecord(c *record) error {
 		}
 		next.lastIndex = first + uint64(len(c.entries)) - 1
 	case recordReset:
-		next.lastCompacted, next.lastIndex = c.logPosition, c.logPosition.Index
+		next.lastCompacted = c.logPosition
+		next.lastIndex = c.logPosition.Index
 	case recordCompact:
 		if c.logPosition.Index < s.lastCompacted.Index || c.logPosition.Index > s.lastIndex {
 			return fmt.Errorf("cannot compact to index %d: the log contains entries %d to %d", c.logPosition.Index,
@@ -33,7 +34,8 @@ func (s *groupLogState) applyRecord(c *record) error {
 		}
 		next.lastCompacted = c.logPosition
 	case recordCheckpoint:
-		next.lastCompacted, next.lastIndex = c.logPosition, c.lastIndex
+		next.lastCompacted = c.logPosition
+		next.lastIndex = c.lastIndex
 		if *s != (groupLogState{}) && next != *s {
 			return fmt.Errorf("the checkpoint record has log state %+v, but replaying the preceding records results in %+v", next, *s)
 		}

@@ -64,7 +64,10 @@ func (d *Decider) RecordResponse(from uint64, resp Response) {
 
 // Decide returns the decision that the responses so far support.
 func (d *Decider) Decide() Decision {
-	empty, hasLeader, legacy, started := 0, false, false, false
+	empty := 0
+	hasLeader := false
+	legacy := false
+	started := false
 	even := d.maxVoterCount%2 == 0 && d.maxVoterCount == d.initialVoterCount
 	for _, resp := range d.responsesByMember {
 		if resp.RequesterWasRemoved {
@@ -73,7 +76,8 @@ func (d *Decider) Decide() Decision {
 		started = started || resp.RequesterHasStarted
 		hasLeader = hasLeader || resp.IsLeader
 		legacy = legacy || resp.IsLegacyVersion
-		even = even && (resp.VoterCount == 0 || resp.VoterCount == d.maxVoterCount)
+		agreesOnVoterCount := resp.VoterCount == 0 || resp.VoterCount == d.maxVoterCount
+		even = even && agreesOnVoterCount
 		if resp.HasEmptyLog {
 			empty++
 		}

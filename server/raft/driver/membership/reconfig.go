@@ -24,7 +24,9 @@ type Voter struct {
 // change must have been started. To add a member, or to remove a connected one, a quorum must also be
 // healthy.
 func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Voter) error {
-	n, started, healthy := len(voters), 0, 0
+	n := len(voters)
+	started := 0
+	healthy := 0
 	var leaving *Voter
 	for i, v := range voters {
 		if v.ID == target {
@@ -41,7 +43,8 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 	case state.AddVoter:
 		// A single-member cluster may always add a second member, although the new member has not started
 		// yet.
-		if started < quorumSize(n+1) && (started != 1 || n != 1) {
+		isSingleMember := started == 1 && n == 1
+		if started < quorumSize(n+1) && !isSingleMember {
 			return raftgroup.ErrNotEnoughStartedMembers
 		}
 		return checkQuorumForAddition(n, healthy)

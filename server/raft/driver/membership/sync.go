@@ -28,7 +28,8 @@ func (s Reconciler) NextChange() (c state.MemberChange, found bool) {
 		switch {
 		case s.IsLeaving(m.ID):
 		case !ContainsMember(s.CurrentConfState, m.ID):
-			c.Kind, c.MaxLearners = state.AddLearner, math.MaxInt32
+			c.Kind = state.AddLearner
+			c.MaxLearners = math.MaxInt32
 			return c, true
 		case m.Learner || !slices.Contains(s.CurrentConfState.Learners, m.ID):
 		case s.IsCaughtUp(m.ID):

@@ -24,7 +24,8 @@ type idleDetector struct {
 
 func (q *idleDetector) tick(now time.Time) {
 	if q.appliedBytesInInterval >= IdleThresholdBytes || q.intervalStartedAt.IsZero() {
-		q.intervalStartedAt, q.appliedBytesInInterval = now, 0
+		q.intervalStartedAt = now
+		q.appliedBytesInInterval = 0
 	}
 	q.isIdle = now.Sub(q.intervalStartedAt) >= IdleDetectionInterval
 }

@@ -161,7 +161,9 @@ func (tr *Tracker) RecordFlush(durable uint64, coveredBytes int64) {
 func (tr *Tracker) RecordSnapshotInstalled(index uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	tr.appliedIndex, tr.flushedIndex, tr.unflushedBytes = index, index, 0
+	tr.appliedIndex = index
+	tr.flushedIndex = index
+	tr.unflushedBytes = 0
 }
 
 // AppliedIndex returns the last index that was recorded as applied.

@@ -77,7 +77,8 @@ func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 func (t *snapshotTransfer) recordFailure(now time.Time) (delay time.Duration) {
 	delay = min(MinSnapshotRetryDelay<<min(t.consecutiveFailures, 20),
 		max(MinSnapshotRetryDelay, maxSnapshotRetryDelayFactor*t.lastAttemptDuration), maxSnapshotRetryDelay)
-	t.state, t.retryAt = transferFailed, now.Add(delay)
+	t.state = transferFailed
+	t.retryAt = now.Add(delay)
 	t.consecutiveFailures++
 	return delay
 }
@@ -168,9 +169,11 @@ func (tr *Tracker) FirstNeededIndex(
 	needed = keepFrom
 	for id, t := range tr.transfersByMember {
 		match, known := progress[id] // the follower's match index is unknown if this member is no longer the leader
-		if t.state == transferDone && (!known || isCaughtUp(match)) {
-			delete(tr.transfersByMember, id)
-			continue
+		if t.state == transferDone {
+			if !known || isCaughtUp(match) {
+				delete(tr.transfersByMember, id)
+				continue
+			}
 		}
 		if t.state == transferFailed || t.catchUpEntriesTruncated {
 			continue
