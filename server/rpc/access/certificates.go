@@ -41,7 +41,8 @@ func NewCATracker(isTrusted func(*x509.Certificate) bool) *CATracker {
 // used in a TLS handshake.
 func (a *CATracker) recordKeyspaceCAs(cas map[string]bool) {
 	for !a.hasRecordedAllCAs(cas) {
-		old, all := a.rawKeyspaceCACerts.Load(), maps.Clone(cas)
+		old := a.rawKeyspaceCACerts.Load()
+		all := maps.Clone(cas)
 		if old != nil {
 			maps.Copy(all, *old)
 		}
@@ -79,7 +80,8 @@ func (r *Policy) CheckClientCertificate(s *tls.ConnectionState) error {
 	}
 	for _, chain := range s.VerifiedChains {
 		root := chain[len(chain)-1]
-		if r.rawClientCACerts[string(root.Raw)] || r.rawClientCACerts == nil && r.isInMemberBundle(root) {
+		trustedByMember := r.rawClientCACerts == nil && r.isInMemberBundle(root)
+		if r.rawClientCACerts[string(root.Raw)] || trustedByMember {
 			return nil
 		}
 	}

@@ -73,7 +73,8 @@ func NewPolicy(info *state.KeyspaceInfo, membersQuota int64, tracker *CATracker)
 		r.replicaControlLimiter = rate.NewLimiter(rate.Limit(max(n, minReplicaControlRate)), minReplicaControlRate)
 	}
 	if len(r.ClientCA) > 0 {
-		r.clientCAPool, r.rawClientCACerts = x509.NewCertPool(), map[string]bool{}
+		r.clientCAPool = x509.NewCertPool()
+		r.rawClientCACerts = map[string]bool{}
 		// The error is ignored, because the bundle was validated when it was set.
 		certs, _ := ParseCertificates(r.ClientCA)
 		for _, c := range certs {

@@ -102,8 +102,11 @@ func (s *KeyspacesServer) importSnapshotFile(
 	abandonErr := s.cleanUpFailedImport(ctx, k, r.Restore)
 	// NotFound usually means that the cluster aborted the import and deleted the incomplete keyspace. The
 	// exception is a restore whose original keyspace was deleted too.
-	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.FindKeyspace(r.Name) != nil) {
-		return 0, errImportAborted
+	if status.Code(err) == codes.NotFound {
+		originalDeleted := r.Restore && s.opts.Catalog.FindKeyspace(r.Name) == nil
+		if !originalDeleted {
+			return 0, errImportAborted
+		}
 	}
 	if abandonErr != nil {
 		return 0, status.Errorf(status.Code(err), "%s; %s", status.Convert(err).Message(), unknownImportOutcomeHint(r.Restore))
@@ -198,7 +201,9 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 	// Read the settings from the cluster-wide keyspace catalog, because the Raft group that holds the
 	// keyspace's data may not store them.
 	settings := s.opts.Catalog.CatalogEntry(k).Settings
-	quota, size, count := access.EffectiveQuotaBytes(settings, s.opts.QuotaBytes), int64(0), 0
+	quota := access.EffectiveQuotaBytes(settings, s.opts.QuotaBytes)
+	size := int64(0)
+	count := 0
 	file.SetFeatureLevel(s.opts.Backend.Keyspace().FeatureLevel())
 	err := file.ExportRows(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {

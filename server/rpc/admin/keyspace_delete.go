@@ -25,7 +25,10 @@ func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDel
 		return nil, rpcerr.ToGRPC(err)
 	}
 	k, err := s.findKeyspace(r.Name)
-	isLive := err == nil && (r.Id == 0 || r.Id == uint32(k.ID()))
+	isLive := err == nil
+	if isLive && r.Id != 0 {
+		isLive = r.Id == uint32(k.ID())
+	}
 	deleted := s.findSoftDeletedKeyspace(r.Name, state.KeyspaceID(r.Id))
 	switch {
 	case isLive && r.Now:
@@ -91,7 +94,8 @@ func (s *KeyspacesServer) Undelete(
 // the given ID. It returns nil if there is none.
 func (s *KeyspacesServer) findSoftDeletedKeyspace(name string, id state.KeyspaceID) (last *raftgroup.SoftDeletedKeyspace) {
 	for _, k := range s.opts.Catalog.SoftDeletedKeyspaces() {
-		if k.Name == name && (id == 0 || id == k.ID) {
+		matchesID := id == 0 || id == k.ID
+		if k.Name == name && matchesID {
 			last = &k
 		}
 	}

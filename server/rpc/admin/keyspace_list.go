@@ -69,7 +69,8 @@ func listDigest(all []*metastorepb.Keyspace) uint64 {
 // MetadataDigest returns a nonzero hash of what a replica copies from a keyspace, except its keys. It is the same on
 // all members.
 func MetadataDigest(k *metastorepb.Keyspace) uint64 {
-	b, s := []byte(k.Name), k.Settings
+	b := []byte(k.Name)
+	s := k.Settings
 	for _, n := range []int64{
 		int64(k.Id), k.CompactRevision, k.Leases, int64(k.UsersRevision), int64(k.ClientCaCrc32),
 		s.GetQuotaBytes(), s.GetRequestsPerSecond(), s.GetWatchers(), s.GetHistorySeconds(),

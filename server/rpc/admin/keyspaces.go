@@ -116,7 +116,9 @@ func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.Keyspace
 	if limit := metastorepb.MaxClientCABytes; len(r.ClientCa) > limit && len(current.ClientCA) <= limit {
 		return c, status.Errorf(codes.InvalidArgument, "client_ca is %d bytes, which exceeds the limit of %d", len(r.ClientCa), limit)
 	}
-	if certs, err := access.ParseCertificates(r.ClientCa); err != nil || len(certs) == 0 && len(r.ClientCa) > 0 {
+	certs, err := access.ParseCertificates(r.ClientCa)
+	lacksCertificates := len(certs) == 0 && len(r.ClientCa) > 0
+	if err != nil || lacksCertificates {
 		return c, status.Error(codes.InvalidArgument, "client_ca is invalid: it must be empty or contain PEM-encoded certificates")
 	}
 	return state.SettingsChange{
@@ -132,9 +134,11 @@ func (s *KeyspacesServer) checkSettingsSupported(ctx context.Context, c state.Se
 	var level state.FeatureLevel
 	switch { // the highest level comes first
 	case c.QuotaProtection != nil:
-		name, level = "quota_protection", state.FeatureLevelExtendedSettings
+		name = "quota_protection"
+		level = state.FeatureLevelExtendedSettings
 	case c.HistoryRetentionSeconds != nil:
-		name, level = "history_seconds", state.FeatureLevelHostedControlPlanes
+		name = "history_seconds"
+		level = state.FeatureLevelHostedControlPlanes
 	default:
 		return nil
 	}
@@ -237,7 +241,8 @@ func (s *KeyspacesServer) updateSettingsByFullReplace(
 		}
 		// The proposal overwrote another client's concurrent settings change. Propose again to put that
 		// change back, even if this client cancels.
-		expected, ctx = settings, context.WithoutCancel(ctx)
+		expected = settings
+		ctx = context.WithoutCancel(ctx)
 	}
 }
 
@@ -284,13 +289,18 @@ func (s *KeyspacesServer) keyspaceToProto(k *state.Keyspace) *metastorepb.Keyspa
 	case state.Fenced, state.Paused, state.Writable:
 	}
 	api := s.opts.DefaultServer.TenantServerFor(k)
-	out.QuotaBytes, out.Fenced, out.Replica = api.QuotaBytes(), k.Replication().IsFenced(), k.Replication().IsReplica()
-	out.Revision, out.CompactRevision, out.SizeBytes = k.KV().Rev(), k.KV().CompactRev(), k.Size().UsedBytes
+	out.QuotaBytes = api.QuotaBytes()
+	out.Fenced = k.Replication().IsFenced()
+	out.Replica = k.Replication().IsReplica()
+	out.Revision = k.KV().Rev()
+	out.CompactRevision = k.KV().CompactRev()
+	out.SizeBytes = k.Size().UsedBytes
 	if all, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true}); err == nil {
 		out.Keys = all.Count
 	}
 	out.UsersRevision = AuthStateVersion(k)
-	out.Leases, out.Watchers = int64(k.Leases().Len()), int64(api.Backend().Hub().WatcherCount())
+	out.Leases = int64(k.Leases().Len())
+	out.Watchers = int64(api.Backend().Hub().WatcherCount())
 	for _, a := range k.Alarms() {
 		out.Alarms = append(out.Alarms, a.Alarm.String())
 	}

@@ -30,8 +30,10 @@ func (s *KeyspacesServer) receiveUpload(
 		r.HashCheck = etcdsnap.HashSkipped
 	}
 	if s.tenantRestore != nil {
-		r.Operation, r.RequireMinRate = copyspace.TenantRestore, true
-		r.CheckSize, r.MaxRowBytes = s.tenantRestore.checkUploadSize, s.opts.MaxMessageBytes
+		r.Operation = copyspace.TenantRestore
+		r.RequireMinRate = true
+		r.CheckSize = s.tenantRestore.checkUploadSize
+		r.MaxRowBytes = s.opts.MaxMessageBytes
 	} else if first.Restore {
 		r.Operation = copyspace.Restore
 	}

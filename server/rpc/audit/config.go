@@ -46,7 +46,8 @@ func (c Config) parse() (Level, map[identity]bool, error) {
 	for item := range strings.FieldsFuncSeq(c.Exempt, func(r rune) bool { return r == ',' }) {
 		keyspace, name, ok := strings.Cut(strings.TrimSpace(item), "/")
 		if !ok {
-			keyspace, name = DefaultKeyspace, keyspace
+			name = keyspace
+			keyspace = DefaultKeyspace
 		}
 		if keyspace == "" || name == "" {
 			return 0, nil, fmt.Errorf("--audit-exempt=%s is not valid: expected a comma-separated list of NAME or "+

@@ -57,6 +57,7 @@ func (f *rotatedFile) open() error {
 	if f.file != nil {
 		_ = f.file.Close() // the rotated file is no longer ours to repair
 	}
-	f.file, f.info = file, info
+	f.file = file
+	f.info = info
 	return nil
 }

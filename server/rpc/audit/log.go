@@ -76,7 +76,8 @@ func (l *Log) Exempts(keyspace, name string) bool { return l.exempt[identity{key
 
 // Record queues an entry, or drops it if the queue is full. It never waits for the output.
 func (l *Log) Record(e *Entry, isImportant bool) {
-	limit, size := maxQueuedBytes, e.sizeBytes()
+	limit := maxQueuedBytes
+	size := e.sizeBytes()
 	if isImportant {
 		limit += reservedBytes
 	}
@@ -86,7 +87,8 @@ func (l *Log) Record(e *Entry, isImportant bool) {
 		l.dropped.Add(1)
 		return
 	}
-	l.queue, l.queuedBytes = append(l.queue, e), l.queuedBytes+size
+	l.queue = append(l.queue, e)
+	l.queuedBytes += size
 	l.signal()
 }
 
@@ -126,8 +128,10 @@ func (l *Log) run() {
 	defer close(l.done)
 	for range l.wake {
 		l.mu.Lock()
-		batch, isClosed := l.queue, l.isClosed
-		l.queue, l.queuedBytes = nil, 0
+		batch := l.queue
+		isClosed := l.isClosed
+		l.queue = nil
+		l.queuedBytes = 0
 		l.mu.Unlock()
 		err := l.writeBatch(batch)
 		if isClosed {
@@ -152,7 +156,8 @@ func (l *Log) writeBatch(batch []*Entry) error {
 	if l.endsMidLine {
 		text.WriteByte('\n')
 	}
-	begin, encoder := text.Len(), json.NewEncoder(&text)
+	begin := text.Len()
+	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
 	for _, e := range batch {
 		_ = encoder.Encode(e) // an Entry that fails is missing from the text, and so counts as dropped

@@ -163,7 +163,11 @@ func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <-chan struct{}, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	needsPermit := d.heldBytes > 0 && (d.heldBytes+n > b.limitBytes/64 || !b.canReserveWithoutPermit(d.keyspaceID, n))
+	needsPermit := false
+	if d.heldBytes > 0 {
+		isLarge := d.heldBytes+n > b.limitBytes/64
+		needsPermit = isLarge || !b.canReserveWithoutPermit(d.keyspaceID, n)
+	}
 	hasPermit := b.holdsLargeResponsePermit(d)
 	switch {
 	case !b.fitsClientLimits(d, n):
@@ -204,10 +208,12 @@ func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <
 
 // fitsClientLimits reports whether d's connection and keyspace may hold n more bytes. The caller holds mu.
 func (b *Budget) fitsClientLimits(d *Reservation, n int64) bool {
-	c, free := d.clientKey, b.limitBytes-b.usedBytes
+	c := d.clientKey
+	free := b.limitBytes - b.usedBytes
 	fitsConnShare := b.bytesByClient[c]+n <= max(b.limitBytes/64, free-b.limitBytes/4)
 	mayExceedConnShare := d.heldBytes+n <= b.limitBytes/64 && free-n >= b.limitBytes/8*3
-	if n > free || !fitsConnShare && !mayExceedConnShare {
+	fitsConnLimit := fitsConnShare || mayExceedConnShare
+	if n > free || !fitsConnLimit {
 		return false
 	}
 	return c.keyspaceID == 0 || b.bytesByKeyspace[c.keyspaceID]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
@@ -217,7 +223,10 @@ func (b *Budget) fitsClientLimits(d *Reservation, n int64) bool {
 // largeResponsePermit, the exclusive right to build a large response. The caller holds mu.
 func (b *Budget) canReserveWithoutPermit(keyspace uint32, n int64) bool {
 	free := b.limitBytes/8 - b.bytesReservedWithoutPermit
-	return n <= free && (keyspace == 0 || b.bytesWithoutPermitByKeyspace[keyspace]+n <= free)
+	if n > free {
+		return false
+	}
+	return keyspace == 0 || b.bytesWithoutPermitByKeyspace[keyspace]+n <= free
 }
 
 // addBytesWithoutPermit counts n bytes that an RPC reserved without holding largeResponsePermit, the
@@ -239,7 +248,10 @@ func (b *Budget) holdsLargeResponsePermit(d *Reservation) bool {
 // canTakeLargeResponsePermit reports whether an RPC of the given keyspace can acquire the exclusive right to build
 // a large response now. The caller holds mu.
 func (b *Budget) canTakeLargeResponsePermit(keyspace uint32) bool {
-	return b.largeResponsePermit == nil || b.largeResponsePermit.isPreemptible && b.largeResponsePermit.holderKeyspaceID != keyspace
+	if b.largeResponsePermit == nil {
+		return true
+	}
+	return b.largeResponsePermit.isPreemptible && b.largeResponsePermit.holderKeyspaceID != keyspace
 }
 
 // permitPreemptionTimer returns a channel that fires when the blocked RPC d has held largeResponsePermit so

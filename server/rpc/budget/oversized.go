@@ -77,7 +77,8 @@ func (d *Reservation) ReadOversized(maxBytes int64, abort func(), read func(grow
 	case <-d.ctx.Done():
 		return context.Cause(d.ctx)
 	}
-	d.requestedBytes, d.pacer = 0, nil
+	d.requestedBytes = 0
+	d.pacer = nil
 	return read(grow)
 }
 
@@ -98,7 +99,8 @@ func (d *Reservation) enqueueOversized(abort func()) (admitted bool) {
 func (b *Budget) armSendTimeout(r *oversizedResponse) {
 	r.sendTimer = time.AfterFunc(b.OversizedSendTimeout, func() {
 		b.mu.Lock()
-		unsent, othersQueued := slices.Contains(b.oversizedQueue, r), len(b.oversizedQueue) > 1
+		unsent := slices.Contains(b.oversizedQueue, r)
+		othersQueued := len(b.oversizedQueue) > 1
 		if unsent && !othersQueued {
 			b.armSendTimeout(r)
 		}

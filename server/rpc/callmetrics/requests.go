@@ -82,7 +82,8 @@ func NewRequestMetrics() *RequestMetrics {
 			progressSendDuration: newWatchSendHistogram("progress_duration_seconds", "a watch progress notification"),
 		},
 	}
-	c.rangeSuccessDuration, c.rangeFailureDuration = c.rangeDuration.WithLabelValues("true"), c.rangeDuration.WithLabelValues("false")
+	c.rangeSuccessDuration = c.rangeDuration.WithLabelValues("true")
+	c.rangeFailureDuration = c.rangeDuration.WithLabelValues("false")
 	return c
 }
 

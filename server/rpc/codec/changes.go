@@ -26,7 +26,9 @@ func canSendRowsWithoutCopy(k *metastorepb.KeyspaceChanges) bool {
 // a change archiver puts on a busy member (make bench WORKLOAD=changes).
 func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.BufferSlice, err error) {
 	keyspaces := m.Keyspaces
-	r.message, r.hasPreEncodedBuffers, m.Keyspaces = nil, true, nil
+	r.message = nil
+	r.hasPreEncodedBuffers = true
+	m.Keyspaces = nil
 	b, err := proto.Marshal(m)
 	for _, k := range keyspaces {
 		if err != nil {
@@ -35,12 +37,14 @@ func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.
 		b = protowire.AppendVarint(protowire.AppendTag(b, keyspacesFieldNumber, protowire.BytesType), uint64(proto.Size(k)))
 		var rows []byte
 		if canSendRowsWithoutCopy(k) {
-			rows, k.Rows = k.Rows, nil
+			rows = k.Rows
+			k.Rows = nil
 		}
 		if b, err = (proto.MarshalOptions{}).MarshalAppend(b, k); rows != nil {
 			b = protowire.AppendVarint(protowire.AppendTag(b, rowsFieldNumber, protowire.BytesType), uint64(len(rows)))
 			r.unsentBufferCount.Add(1)
-			out, b = append(out, mem.SliceBuffer(b), mem.NewBuffer(&rows, r)), nil
+			out = append(out, mem.SliceBuffer(b), mem.NewBuffer(&rows, r))
+			b = nil
 		}
 	}
 	if err != nil {

@@ -96,7 +96,8 @@ func (r *largeResponse) Put(b *[]byte) {
 func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
 	if pairs := extractEncodedKVs(r.message); pairs != nil {
 		b, err := marshalBeforeKVs(c, r.message, len(pairs)+r.preEncodedKVs.SizeBytes())
-		r.message, r.hasPreEncodedBuffers = nil, true
+		r.message = nil
+		r.hasPreEncodedBuffers = true
 		r.unsentBufferCount.Store(int32(1 + len(r.preEncodedKVs)))
 		b = append(b, mem.NewBuffer(&pairs, r))
 		for i := range r.preEncodedKVs {

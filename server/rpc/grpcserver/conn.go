@@ -347,7 +347,10 @@ func (c *conn) close() {
 		return
 	}
 	c.closed = true
-	c.writeBuf, c.sendBlockedStreams, c.streamsAwaitingAdmission, c.streamsAwaitingWindowUpdate = nil, nil, nil, nil
+	c.writeBuf = nil
+	c.sendBlockedStreams = nil
+	c.streamsAwaitingAdmission = nil
+	c.streamsAwaitingWindowUpdate = nil
 	ended := make([]*stream, 0, len(c.streamByID))
 	for _, x := range c.streamByID {
 		x.closeWithoutSending()

@@ -64,12 +64,15 @@ func removeStream(list []*stream, x *stream) []*stream {
 // updateRequestMemoryUsage recomputes how much memory the stream's request uses, and updates the connection's
 // totals. It must be called after every change to recvBuf.
 func (x *stream) updateRequestMemoryUsage() {
-	c, usedBytes, hasLargeWindow := x.conn, 0, false
+	c := x.conn
+	usedBytes := 0
+	hasLargeWindow := false
 	if !x.closed || x.handlerRunning {
 		usedBytes = x.headerFieldBytes + x.recvBuf.sizeBytes()
 		hasLargeWindow = x.recvBuf.recvWindowBytes > streamRecvWindowBytes
 	}
-	freed := usedBytes < x.accountedRequestBytes || x.hasLargeRecvWindow && !hasLargeWindow
+	releasedLargeWindow := x.hasLargeRecvWindow && !hasLargeWindow
+	freed := usedBytes < x.accountedRequestBytes || releasedLargeWindow
 	c.requestBytes += usedBytes - x.accountedRequestBytes
 	if x.requestComplete {
 		c.fullyReceivedRequestBytes += usedBytes - x.accountedRequestBytes
@@ -98,8 +101,10 @@ func (x *stream) markRequestComplete() {
 // half of maxConnRequestBytes. Beyond that, only one stream at a time gets a large window, and only once
 // running handlers have freed most of their request memory.
 func (c *conn) canGrantRecvWindow(n int) bool {
-	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 ||
-		c.largeWindowStreamCount == 0 && c.fullyReceivedRequestBytes <= maxConnRequestBytes/4
+	if n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 {
+		return true
+	}
+	return c.largeWindowStreamCount == 0 && c.fullyReceivedRequestBytes <= maxConnRequestBytes/4
 }
 
 // extendRecvWindow grants the client more receive window on a stream, either now or once memory is available.
@@ -173,7 +178,8 @@ func (x *stream) markHandlerRunning() {
 
 // onHandlerReturned releases the resources of the RPC's request.
 func (x *stream) onHandlerReturned() {
-	x.handlerRunning, x.unaryRequest = false, nil
+	x.handlerRunning = false
+	x.unaryRequest = nil
 	x.recvBuf.clear()
 	x.updateRequestMemoryUsage()
 	if x.resetWhileHandlerRunning {

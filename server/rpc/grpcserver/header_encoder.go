@@ -37,7 +37,8 @@ func (f *headerEncoder) init() { f.hpackEncoder = hpack.NewEncoder(&f.buffer) }
 // resizeDynamicTable limits the HPACK dynamic table to the size that the client allows.
 func (f *headerEncoder) resizeDynamicTable(limit uint32) {
 	f.hpackEncoder.SetMaxDynamicTableSizeLimit(limit)
-	f.cachedOKHeaderBlock, f.cachedOKTrailerBlock = nil, nil
+	f.cachedOKHeaderBlock = nil
+	f.cachedOKTrailerBlock = nil
 }
 
 func (f *headerEncoder) writeField(name, value string, common bool) {
@@ -69,7 +70,8 @@ func (f *headerEncoder) encodeAndCacheFields(cache *[]byte, fields ...string) []
 	if len(b) == len(fields)/2 {
 		*cache = bytes.Clone(b)
 	} else { // a field was added to the HPACK table, so the indexes in the cached blocks are stale
-		f.cachedOKHeaderBlock, f.cachedOKTrailerBlock = nil, nil
+		f.cachedOKHeaderBlock = nil
+		f.cachedOKTrailerBlock = nil
 	}
 	return b
 }
@@ -120,7 +122,8 @@ func (f *headerEncoder) encodeTrailers(httpStatus int, h *requestHeader, st *sta
 		}
 	}
 	f.writeMetadata(md)
-	if f.exceedsHeaderListLimit() && (len(md) > 0 || st.Message() != "") {
+	canShrink := len(md) > 0 || st.Message() != ""
+	if f.exceedsHeaderListLimit() && canShrink {
 		return f.encodeTrailers(httpStatus, h, status.New(st.Code(), ""), nil)
 	}
 	return f.buffer.Bytes()
@@ -152,7 +155,8 @@ func appendHeadersFrames(out, block []byte, maxFrame int, flags http2.Flags, id 
 		if block = block[n:]; len(block) == 0 {
 			return out
 		}
-		kind, flags = http2.FrameContinuation, 0
+		kind = http2.FrameContinuation
+		flags = 0
 	}
 }
 

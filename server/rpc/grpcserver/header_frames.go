@@ -143,7 +143,8 @@ func (r *connReader) cacheHeader(path string, h *requestHeader) {
 		clear(r.headerBlockCache)
 		r.cachedHeaderBytes = 0
 	}
-	r.lastHeaderByPath[path], r.currentCachedHeader = h, h
+	r.lastHeaderByPath[path] = h
+	r.currentCachedHeader = h
 	r.cachedHeaderBytes += h.headerListBytes
 }
 
@@ -152,7 +153,8 @@ func (r *connReader) openStream(id uint32, h *requestHeader) error {
 	c := r.conn
 	x := streamPool.Get().(*stream)
 	*x = stream{conn: c, id: id, reqHeader: h, sendWindowBytes: c.peerSettings.initialWindowBytes, headerFieldBytes: h.headerListBytes}
-	x.recvBuf.isHTTPBody, x.recvBuf.receivedEndStream = h.isPlainHTTP, r.headerEndsStream
+	x.recvBuf.isHTTPBody = h.isPlainHTTP
+	x.recvBuf.receivedEndStream = r.headerEndsStream
 	if h.isPlainHTTP {
 		x.recvBuf.remainingMessageBytes = int(min(max(h.contentLength, 0), int64(c.server.opts.MaxRecvMessageBytes)))
 		// onHeaderField removed grpc-timeout, but it is an ordinary header for the HTTP handler, so put it back.
@@ -189,10 +191,12 @@ func (r *connReader) openStream(id uint32, h *requestHeader) error {
 		x.deadline = time.Now().Add(limit)
 	}
 	if !x.isUnary() {
-		x.messageArrivedCh, x.allDataSentCh = make(chan struct{}, 1), make(chan struct{}, 1)
+		x.messageArrivedCh = make(chan struct{}, 1)
+		x.allDataSentCh = make(chan struct{}, 1)
 	}
+	isStreamingRPC := !x.isUnary() && !h.isPlainHTTP
 	switch {
-	case r.headerEndsStream || !x.isUnary() && !h.isPlainHTTP:
+	case r.headerEndsStream || isStreamingRPC:
 		x.ensureContext()
 		r.streamToStart = x
 	default:

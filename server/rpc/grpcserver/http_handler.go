@@ -36,7 +36,8 @@ func (x *stream) serveHTTP() {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	} else {
-		w.requestPath, w.isHeadRequest = r.URL.Path, r.Method == http.MethodHead
+		w.requestPath = r.URL.Path
+		w.isHeadRequest = r.Method == http.MethodHead
 		x.conn.server.httpHandler.ServeHTTP(w, r)
 	}
 	w.finishResponse()
@@ -185,7 +186,8 @@ func (w *httpResponseWriter) sendHeaders() {
 	if strings.EqualFold(w.header.Get("Connection"), "close") {
 		c.sendFinalGoAway()
 	}
-	w.stream.headersSent, c.keepalive.sentDataSinceClientPing = true, true
+	w.stream.headersSent = true
+	c.keepalive.sentDataSinceClientPing = true
 	out := c.ensureWriteBuffer()
 	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeHTTPHeaders(w.statusCode, w.header),
 		c.peerSettings.maxFrameBytes, 0, w.stream.id)
@@ -208,8 +210,9 @@ func (w *httpResponseWriter) sendBody(b []byte) error {
 
 // finishResponse sends the rest of the response.
 func (w *httpResponseWriter) finishResponse() {
-	hasBody := w.statusCode != http.StatusNoContent && w.statusCode != http.StatusNotModified &&
-		(!w.isHeadRequest || len(w.bufferedBody) > 0)
+	statusAllowsBody := w.statusCode != http.StatusNoContent && w.statusCode != http.StatusNotModified
+	isLengthKnown := !w.isHeadRequest || len(w.bufferedBody) > 0
+	hasBody := statusAllowsBody && isLengthKnown
 	if !w.headersSent && w.header.Get("Content-Length") == "" && hasBody {
 		w.header.Set("Content-Length", strconv.Itoa(len(w.bufferedBody)))
 	}

@@ -96,11 +96,14 @@ func (r *connReader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 	}
 	x.stopAwaitingRequest()
 	r.streamsNeedingDeadlineTimer = removeStream(r.streamsNeedingDeadlineTimer, x)
-	x.recvBuf.receivedEndStream, x.recvBuf.recvWindowBytes, x.recvBuf.unreadBytes = true, 0, messageOverheadBytes+len(message)
+	x.recvBuf.receivedEndStream = true
+	x.recvBuf.recvWindowBytes = 0
+	x.recvBuf.unreadBytes = messageOverheadBytes + len(message)
 	x.markRequestComplete()
 	x.markHandlerRunning()
 	x.updateRequestMemoryUsage()
-	r.streamToServeInline, r.inlineMessage = x, message
+	r.streamToServeInline = x
+	r.inlineMessage = message
 	return true
 }
 
@@ -151,14 +154,16 @@ func (x *stream) recycle() {
 // its result. rest receives the same context as a regular handler, and the CancelListener is no longer
 // called. If the client has already reset the stream, HandOffToWorker ends the RPC and returns false.
 func (d *DeferredCall) HandOffToWorker(rest func(context.Context) (response any, err error)) bool {
-	x, c := (*stream)(d), d.conn
+	x := (*stream)(d)
+	c := d.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x.closed {
 		x.onHandlerReturned()
 		return false
 	}
-	x.cancelListener, x.handedOffToWorker = nil, true
+	x.cancelListener = nil
+	x.handedOffToWorker = true
 	x.ensureContext()
 	c.server.workers.submit(workerTaskFunc(func() {
 		response, err := rest(x.handlerContext())

@@ -55,7 +55,8 @@ func (r *connReader) handlePing(f *http2.PingFrame) error {
 		minInterval = minIdlePingInterval
 	}
 	if c.keepalive.sentDataSinceClientPing {
-		c.keepalive.pingStrikeCount, c.keepalive.sentDataSinceClientPing = 0, false
+		c.keepalive.pingStrikeCount = 0
+		c.keepalive.sentDataSinceClientPing = false
 	} else if now.Sub(c.keepalive.lastClientPingAt) < minInterval {
 		c.keepalive.pingStrikeCount++
 	}
@@ -69,7 +70,9 @@ func (r *connReader) handlePing(f *http2.PingFrame) error {
 // not respond.
 func (c *conn) checkKeepalive() {
 	c.mu.Lock()
-	k, now, lastRead := &c.server.opts.Keepalive, time.Since(c.createdAt), time.Duration(c.lastReadOffsetNanos.Load())
+	k := &c.server.opts.Keepalive
+	now := time.Since(c.createdAt)
+	lastRead := time.Duration(c.lastReadOffsetNanos.Load())
 	if lastRead >= c.keepalive.lastServerPingOffset {
 		c.keepalive.lastServerPingOffset = 0
 	}

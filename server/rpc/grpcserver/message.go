@@ -50,7 +50,10 @@ func (in *recvBuffer) sizeBytes() int {
 
 // clear discards all buffered messages.
 func (in *recvBuffer) clear() {
-	in.messages, in.partialMessage, in.unreadBytes, in.recvWindowBytes = nil, encodedMessage{}, 0, 0
+	in.messages = nil
+	in.partialMessage = encodedMessage{}
+	in.unreadBytes = 0
+	in.recvWindowBytes = 0
 }
 
 // appendData splits received data into messages. If the data is invalid, appendData returns the status to
@@ -79,7 +82,8 @@ func (in *recvBuffer) appendData(b []byte, limit int) *status.Status {
 			return nil
 		}
 		in.addMessage(in.partialMessage)
-		in.partialMessage, in.receivedPrefixBytes = encodedMessage{}, 0
+		in.partialMessage = encodedMessage{}
+		in.receivedPrefixBytes = 0
 	}
 	return nil
 }
@@ -110,7 +114,8 @@ func (in *recvBuffer) beginMessage(limit int) *status.Status {
 	case int64(n) > int64(limit):
 		return status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n, limit)
 	}
-	in.remainingMessageBytes, in.partialMessage.compressed = int(n), in.messagePrefix[0] == 1
+	in.remainingMessageBytes = int(n)
+	in.partialMessage.compressed = in.messagePrefix[0] == 1
 	return nil
 }
 
@@ -127,8 +132,11 @@ func (in *recvBuffer) endOfStreamError() error {
 // too small to be worth a WINDOW_UPDATE frame.
 func (in *recvBuffer) windowIncrement() int {
 	n := in.remainingMessageBytes + streamRecvWindowBytes - in.unreadBytes - in.recvWindowBytes
-	if in.receivedEndStream || in.unreadBytes >= streamRecvWindowBytes ||
-		n < streamRecvWindowBytes/2 && in.recvWindowBytes >= in.remainingMessageBytes {
+	if in.receivedEndStream || in.unreadBytes >= streamRecvWindowBytes {
+		return 0
+	}
+	windowCoversMessage := in.recvWindowBytes >= in.remainingMessageBytes
+	if n < streamRecvWindowBytes/2 && windowCoversMessage {
 		return 0
 	}
 	return max(n, 0)

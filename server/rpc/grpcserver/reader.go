@@ -246,10 +246,12 @@ func (r *connReader) hasNextFrame() bool {
 func (r *connReader) sendGoAwayForError(err error) {
 	var connErr http2.ConnectionError
 	var pingErr tooManyPingsError
-	code, debugData := http2.ErrCodeProtocol, ""
+	code := http2.ErrCodeProtocol
+	debugData := ""
 	switch {
 	case errors.As(err, &pingErr):
-		code, debugData = http2.ErrCodeEnhanceYourCalm, pingErr.Error()
+		code = http2.ErrCodeEnhanceYourCalm
+		debugData = pingErr.Error()
 	case errors.As(err, &connErr):
 		code = http2.ErrCode(connErr)
 	case errors.Is(err, http2.ErrFrameTooLarge):
@@ -278,8 +280,11 @@ func (r *connReader) handleFrame(f http2.Frame) error {
 		if f.HasPriority() && f.Priority.StreamDep == f.StreamID {
 			return http2.ConnectionError(http2.ErrCodeProtocol)
 		}
-		r.headerFields, r.grpcTimeoutValue, r.headerFieldBytes, r.headerBlockBytes, r.headerEndsStream =
-			r.headerFields[:0], "", 0, 0, f.StreamEnded()
+		r.headerFields = r.headerFields[:0]
+		r.grpcTimeoutValue = ""
+		r.headerFieldBytes = 0
+		r.headerBlockBytes = 0
+		r.headerEndsStream = f.StreamEnded()
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.ContinuationFrame:
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
@@ -335,7 +340,8 @@ func (r *connReader) resetStream(id uint32, code http2.ErrCode) {
 }
 
 func (r *connReader) handleData(f *http2.DataFrame) error {
-	c, n := r.conn, int(f.Length)
+	c := r.conn
+	n := int(f.Length)
 	if r.bytesSinceWindowUpdate += n; r.bytesSinceWindowUpdate >= connRecvWindowBytes/2 {
 		c.sendWindowUpdate(0, r.bytesSinceWindowUpdate)
 		r.bytesSinceWindowUpdate = 0
@@ -344,7 +350,7 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 	switch {
 	case x == nil && c.isIdleStream(f.StreamID):
 		return http2.ConnectionError(http2.ErrCodeProtocol)
-	case x == nil && (f.StreamID > c.lastStreamID || c.reconnectForced):
+	case x == nil && f.StreamID > c.lastStreamID, x == nil && c.reconnectForced:
 		return nil // ignore the data: the connection is closing, and the server has ignored or already reset this stream
 	case x == nil || x.recvBuf.receivedEndStream:
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeStreamClosed}
@@ -356,21 +362,29 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeFlowControl}
 	}
 	x.receivedBytes += int64(len(f.Data()))
-	if want := x.reqHeader.contentLength; want >= 0 && (x.receivedBytes > want || f.StreamEnded() && x.receivedBytes < want) {
-		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeProtocol}
+	if want := x.reqHeader.contentLength; want >= 0 {
+		tooLong := x.receivedBytes > want
+		tooShort := f.StreamEnded() && x.receivedBytes < want
+		if tooLong || tooShort {
+			return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeProtocol}
+		}
 	}
 	if message, ok := x.extractMessageForInlineHandler(f); ok {
 		x.updateRequestMemoryUsage()
 		c.extendRecvWindow(x)
-		r.streamToServeInline, r.inlineMessage = x, message
+		r.streamToServeInline = x
+		r.inlineMessage = message
 		return nil
 	}
 	if r.beginInlineCall(x, f) {
 		return nil
 	}
 	st := x.recvBuf.appendData(f.Data(), c.server.opts.MaxRecvMessageBytes)
-	if st == nil && x.isUnary() && len(x.recvBuf.messages) > 0 && (len(x.recvBuf.messages) > 1 || x.recvBuf.receivedPrefixBytes > 0) {
-		st = statusMultipleRequests
+	if st == nil && x.isUnary() && len(x.recvBuf.messages) > 0 {
+		beganSecondMessage := len(x.recvBuf.messages) > 1 || x.recvBuf.receivedPrefixBytes > 0
+		if beganSecondMessage {
+			st = statusMultipleRequests
+		}
 	}
 	if st != nil {
 		r.rejectStream(x, st)
@@ -403,7 +417,8 @@ func (x *stream) extractMessageForInlineHandler(f *http2.DataFrame) ([]byte, boo
 
 // handleEndStream marks a request as complete, and starts the RPC if it was waiting for that.
 func (r *connReader) handleEndStream(x *stream) {
-	x.recvBuf.receivedEndStream, x.recvBuf.recvWindowBytes = true, 0
+	x.recvBuf.receivedEndStream = true
+	x.recvBuf.recvWindowBytes = 0
 	signalNonBlocking(x.messageArrivedCh)
 	if x.awaitingRequest {
 		x.stopAwaitingRequest()
@@ -411,7 +426,8 @@ func (r *connReader) handleEndStream(x *stream) {
 		r.streamToStart = x
 	}
 	if x.isUnary() {
-		x.unaryRequest, x.recvBuf.messages = x.recvBuf.messages, nil
+		x.unaryRequest = x.recvBuf.messages
+		x.recvBuf.messages = nil
 		x.markRequestComplete()
 	}
 }

@@ -54,18 +54,21 @@ const maxRejectionMessageBytes = 1 << 10
 func (h *requestHeader) setRejection(httpStatus int, code codes.Code, format string, args ...any) {
 	if h.rejectionStatus == nil {
 		text := fmt.Sprintf(format, args...)
-		h.rejectionStatus, h.rejectionHTTPStatus = status.New(code, text[:min(len(text), maxRejectionMessageBytes)]), httpStatus
+		h.rejectionStatus = status.New(code, text[:min(len(text), maxRejectionMessageBytes)])
+		h.rejectionHTTPStatus = httpStatus
 	}
 }
 
 // parseRequestHeader validates the fields of a request in the same way as grpc.Server.
 func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
-	s, ctx := c.server, c.ctx
+	s := c.server
+	ctx := c.ctx
 	h := &requestHeader{
 		fields: slices.Clone(fields), responseContentType: grpcContentType, rejectionHTTPStatus: http.StatusOK,
 		isMalformed: !areHeaderFieldsWellFormed(fields), contentLength: -1,
 	}
-	md, pseudo := metadata.MD{}, map[string]string{}
+	md := metadata.MD{}
+	pseudo := map[string]string{}
 	for _, f := range fields {
 		switch f.Name {
 		case ":method", ":path", ":scheme":
@@ -76,7 +79,8 @@ func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
 			}
 		case "content-length":
 			n, err := strconv.ParseInt(f.Value, 10, 64)
-			h.isMalformed = h.isMalformed || err != nil || n < 0 || h.contentLength >= 0 && h.contentLength != n
+			contradictsEarlier := h.contentLength >= 0 && h.contentLength != n
+			h.isMalformed = h.isMalformed || err != nil || n < 0 || contradictsEarlier
 			h.contentLength = n
 			h.addMetadata(md, f)
 		default:
@@ -84,7 +88,9 @@ func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
 		}
 	}
 	if s.httpHandler != nil && c.usesTLS && !isGRPCContentType(md["content-type"]) { // like etcd, serve only gRPC over plaintext HTTP/2
-		h.isPlainHTTP, h.rejectionStatus, h.ctx = true, nil, ctx
+		h.isPlainHTTP = true
+		h.rejectionStatus = nil
+		h.ctx = ctx
 		h.expects100Continue = slices.Contains(md["expect"], "100-continue")
 		return h
 	}
@@ -106,14 +112,16 @@ func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
 // areHeaderFieldsWellFormed reports whether fields conform to RFC 9113, 8.2 and 8.3: pseudo-headers come first and are
 // unique, names are lowercase, and no field is connection-specific.
 func areHeaderFieldsWellFormed(fields []hpack.HeaderField) bool {
-	pseudo, regular := map[string]bool{}, false
+	pseudo := map[string]bool{}
+	regular := false
 	for _, f := range fields {
 		if !isValidFieldValue(f.Value) {
 			return false
 		}
 		if f.IsPseudo() {
 			known := slices.Contains([]string{":method", ":scheme", ":path", ":authority"}, f.Name)
-			if regular || !known || pseudo[f.Name] || f.Value == "" && f.Name != ":authority" {
+			lacksValue := f.Value == "" && f.Name != ":authority"
+			if regular || !known || pseudo[f.Name] || lacksValue {
 				return false
 			}
 			pseudo[f.Name] = true
@@ -167,7 +175,8 @@ func (h *requestHeader) addMetadata(md metadata.MD, f hpack.HeaderField) {
 // is not gRPC.
 func contentSubtype(types []string) (rest string, ok bool) {
 	rest, ok = strings.CutPrefix(strings.ToLower(strings.Join(types, ", ")), grpcContentType)
-	return rest, ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
+	endsAtDelimiter := rest == "" || rest[0] == '+' || rest[0] == ';'
+	return rest, ok && endsAtDelimiter
 }
 
 func isGRPCContentType(types []string) bool {

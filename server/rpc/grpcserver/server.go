@@ -165,7 +165,10 @@ func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.service
 
 // HandleHTTP sets the handler for requests that are not gRPC. As in etcd, such requests are served only over
 // TLS and are rejected otherwise. Panics in h are logged to l. HandleHTTP must be called before Serve.
-func (s *Server) HandleHTTP(h http.Handler, l *log.Logger) { s.httpHandler, s.httpPanicLogger = h, l }
+func (s *Server) HandleHTTP(h http.Handler, l *log.Logger) {
+	s.httpHandler = h
+	s.httpPanicLogger = l
+}
 
 // Serve accepts connections until the listener fails or the server stops. It returns nil if the
 // server was stopped. It closes the listener.

@@ -56,7 +56,8 @@ func (x *stream) sendQueuedAndUnlock() error {
 	// When replying to a client message, write to the connection from this goroutine, for lower latency.
 	// Other messages, such as watch events, usually come in bursts, so let a worker goroutine write them in
 	// one batch.
-	isWriter, hasOtherStreams := x.replyPending && c.tryBecomeWriter(), len(c.streamByID) > 1
+	isWriter := x.replyPending && c.tryBecomeWriter()
+	hasOtherStreams := len(c.streamByID) > 1
 	if x.replyPending = false; !isWriter {
 		c.scheduleWrite()
 	}
@@ -74,7 +75,8 @@ func (x *stream) sendQueuedAndUnlock() error {
 func (x *stream) waitUntilDataSent() error {
 	for {
 		x.conn.mu.Lock()
-		n, closed := x.unsentBytes, x.closed
+		n := x.unsentBytes
+		closed := x.closed
 		x.conn.mu.Unlock()
 		switch {
 		case closed:

@@ -48,14 +48,17 @@ func newSocket(nc net.Conn, flush func() error) *socket {
 		return nil
 	}
 	s := &socket{rawConn: raw, flushResponses: flush}
-	s.tryReceiveFunc, s.trySendFunc = s.tryReceive, s.trySend
+	s.tryReceiveFunc = s.tryReceive
+	s.trySendFunc = s.trySend
 	return s
 }
 
 // Read implements io.Reader.
 func (s *socket) Read(b []byte) (int, error) {
 	// Reset the results here, because tryReceive is not called if the connection is closed.
-	s.readBuf, s.receivedBytes, s.receiveErr = b, 0, nil
+	s.readBuf = b
+	s.receivedBytes = 0
+	s.receiveErr = nil
 	err := s.rawConn.Read(s.tryReceiveFunc)
 	s.readBuf = nil
 	if err == nil {
@@ -77,7 +80,8 @@ func (s *socket) tryReceive(fd uintptr) bool {
 	}
 	s.readsSinceFlush = 0
 	if err := s.flushResponses(); err != nil {
-		s.receivedBytes, s.receiveErr = 0, err
+		s.receivedBytes = 0
+		s.receiveErr = err
 	}
 	if errors.Is(s.receiveErr, syscall.EAGAIN) {
 		return false
@@ -87,7 +91,9 @@ func (s *socket) tryReceive(fd uintptr) bool {
 
 // write writes as much of b as possible without blocking.
 func (s *socket) write(b []byte) (int, error) {
-	s.writeBuf, s.sentBytes, s.sendErr = b, 0, nil
+	s.writeBuf = b
+	s.sentBytes = 0
+	s.sendErr = nil
 	err := s.rawConn.Write(s.trySendFunc)
 	s.writeBuf = nil
 	return s.sentBytes, errors.Join(err, s.sendErr)

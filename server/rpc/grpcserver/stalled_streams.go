@@ -57,7 +57,8 @@ func (c *conn) armStalledRequestCheck() {
 	if c.stalledRequestTimer != nil || len(c.streamsAwaitingWindowUpdate) == 0 {
 		return
 	}
-	oldestID, receivedBytesByID := c.streamsAwaitingWindowUpdate[0].id, map[uint32]int64{}
+	oldestID := c.streamsAwaitingWindowUpdate[0].id
+	receivedBytesByID := map[uint32]int64{}
 	for id, x := range c.streamByID {
 		if x.hasLargeRecvWindow {
 			receivedBytesByID[id] = x.receivedBytes

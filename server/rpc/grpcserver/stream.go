@@ -119,7 +119,10 @@ func (x *stream) isUnary() bool {
 // for unary RPCs. It is also true for HTTP requests with a short body, so that a wrong content-length is
 // detected before the handler runs.
 func (x *stream) needsCompleteRequest() bool {
-	return x.isUnary() || x.reqHeader.contentLength >= 0 && x.reqHeader.contentLength <= streamRecvWindowBytes
+	if x.isUnary() {
+		return true
+	}
+	return x.reqHeader.contentLength >= 0 && x.reqHeader.contentLength <= streamRecvWindowBytes
 }
 
 // run implements workerTask.
@@ -214,7 +217,8 @@ func (x *stream) endRPC(m finalMessage, err error, mayBlock bool) {
 	if x.endRPCLocked(m, st); wasOpen && x.closed && x.cancelListener != nil {
 		x.recycle()
 	}
-	isWriter, hasOtherStreams := mayBlock && c.tryBecomeWriter(), len(c.streamByID) > 0
+	isWriter := mayBlock && c.tryBecomeWriter()
+	hasOtherStreams := len(c.streamByID) > 0
 	if !isWriter {
 		c.scheduleWrite()
 	}
@@ -384,7 +388,8 @@ func (x *stream) dequeueUnsentData(out []byte, n int) []byte {
 		if x.unsentOffset += k; k == len(b) {
 			x.unsentData[0].Free()
 			x.unsentData[0] = nil
-			x.unsentData, x.unsentOffset = x.unsentData[1:], 0
+			x.unsentData = x.unsentData[1:]
+			x.unsentOffset = 0
 		}
 	}
 	return out
@@ -392,7 +397,8 @@ func (x *stream) dequeueUnsentData(out []byte, n int) []byte {
 
 // sendStatusAndClose sends the status and closes the stream.
 func (x *stream) sendStatusAndClose() {
-	c, httpStatus := x.conn, 0
+	c := x.conn
+	httpStatus := 0
 	c.keepalive.sentDataSinceClientPing = true
 	if x.reqHeader.isPlainHTTP {
 		x.finishHTTPResponse()
@@ -435,12 +441,15 @@ func (x *stream) closeWithoutSending() {
 	if len(x.unsentData) > 0 {
 		x.unsentData.Free()
 	}
-	x.unsentData, x.unsentBytes = nil, 0
+	x.unsentData = nil
+	x.unsentBytes = 0
 	if x.isSendBlocked {
-		x.isSendBlocked, c.sendBlockedStreams = false, removeStream(c.sendBlockedStreams, x)
+		x.isSendBlocked = false
+		c.sendBlockedStreams = removeStream(c.sendBlockedStreams, x)
 	}
 	if x.awaitingWindowUpdate {
-		x.awaitingWindowUpdate, c.streamsAwaitingWindowUpdate = false, removeStream(c.streamsAwaitingWindowUpdate, x)
+		x.awaitingWindowUpdate = false
+		c.streamsAwaitingWindowUpdate = removeStream(c.streamsAwaitingWindowUpdate, x)
 	}
 	if x.handlerRunning {
 		x.resetWhileHandlerRunning = true
@@ -457,7 +466,9 @@ func (x *stream) closeWithoutSending() {
 // notifies its CancelListener. The caller must not hold conn.mu.
 func (x *stream) cancelHandler() {
 	x.conn.mu.Lock()
-	listener, unwatch, cancel := x.cancelListener, x.stopDeadlineTimer, x.cancel
+	listener := x.cancelListener
+	unwatch := x.stopDeadlineTimer
+	cancel := x.cancel
 	x.conn.mu.Unlock()
 	if unwatch != nil {
 		unwatch()

@@ -78,7 +78,11 @@ func (c *conn) addUnbudgetedResponseBytes(n int) {
 // timeout frees the memory of responses that clients normally read immediately. It does not apply to watches,
 // which a client may read at its own pace.
 func (x *stream) hasSendTimeout() bool {
-	return x.reqHeader.isPlainHTTP || x.finalStatus != nil && x.isUnary() || x.reqHeader.method.HasSendTimeout
+	if x.reqHeader.isPlainHTTP {
+		return true
+	}
+	isUnaryResponse := x.finalStatus != nil && x.isUnary()
+	return isUnaryResponse || x.reqHeader.method.HasSendTimeout
 }
 
 // armSendTimeout starts the timer that resets streams whose client has stopped reading.
@@ -90,7 +94,8 @@ func (c *conn) armSendTimeout() {
 
 func (c *conn) resetStreamsPastSendTimeout() {
 	c.mu.Lock()
-	now, longest := time.Since(c.createdAt), time.Duration(-1)
+	now := time.Since(c.createdAt)
+	longest := time.Duration(-1)
 	var stuck []*stream
 	for _, x := range c.sendBlockedStreams {
 		if !x.hasSendTimeout() {

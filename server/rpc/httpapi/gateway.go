@@ -140,7 +140,8 @@ func withWriteTimeoutAndCertCheck(next http.Handler) http.Handler {
 		if p, _ := r.Context().Value(requestInfoKey{}).(gatewayRequestInfo); p.checkClientCert != nil {
 			ctx, cancel := context.WithCancel(r.Context())
 			defer cancel()
-			w, r = &certCheckingWriter{ResponseWriter: w, checkClientCert: p.checkClientCert, cancelRequest: cancel}, r.WithContext(ctx)
+			w = &certCheckingWriter{ResponseWriter: w, checkClientCert: p.checkClientCert, cancelRequest: cancel}
+			r = r.WithContext(ctx)
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -313,7 +314,9 @@ func (w *Gateway) ServeKeyspace(rw http.ResponseWriter, r *http.Request, target 
 		keyspaceHost: target.Host, arrivedOverTLS: r.TLS != nil, responseReservation: &reservation,
 		maxReservationBytes: w.responseBudget.MaxReservationBytes(),
 	}
-	p.host, p.remoteAddr, p.commonName = r.Host, r.RemoteAddr, VerifiedCommonName(r.TLS)
+	p.host = r.Host
+	p.remoteAddr = r.RemoteAddr
+	p.commonName = VerifiedCommonName(r.TLS)
 	if client := r.TLS; target.CheckClientCert != nil {
 		p.checkClientCert = func() error { return target.CheckClientCert(client) }
 	}

@@ -187,9 +187,11 @@ func (m HealthCheckMetrics) Register(r *prometheus.Registry) error {
 }
 
 func (m HealthCheckMetrics) recordResult(kind, name string, ok bool) {
-	value, result := 0.0, "error"
+	value := 0.0
+	result := "error"
 	if ok {
-		value, result = 1, "success"
+		value = 1
+		result = "success"
 	}
 	m.lastResultGauge.WithLabelValues(kind, name).Set(value)
 	m.checksTotal.WithLabelValues(kind, name, result).Inc()

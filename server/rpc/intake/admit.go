@@ -18,10 +18,12 @@ func (s *Snapshot) Admit(ctx context.Context, oldBytes, newBytes int64) error {
 	if newBytes <= oldBytes {
 		s.operation = copyspace.ReplicaResync // the load takes no space from soft-deleted keyspaces
 	}
-	in, space := s.intake, s.intake.opts.Space
+	in := s.intake
+	space := s.intake.opts.Space
 	for {
 		reserved := in.reservedBytes.Load()
-		others, limit := max(in.opts.Size().UsedBytes-oldBytes, 0), space.DataLimitBytes(s.operation)
+		others := max(in.opts.Size().UsedBytes-oldBytes, 0)
+		limit := space.DataLimitBytes(s.operation)
 		switch {
 		case others+newBytes >= limit && others+newBytes < space.QuotaBytes:
 			return fmt.Errorf("its %d bytes of keys and history exceed the %d bytes of the members' quota that it may "+

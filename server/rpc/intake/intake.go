@@ -95,7 +95,8 @@ func (in *Intake) Receive(ctx context.Context, r Request) (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a file for the snapshot: %w", err)
 	}
-	s, pacer := &Snapshot{intake: in, operation: r.Operation, path: f.Name()}, pace.New()
+	s := &Snapshot{intake: in, operation: r.Operation, path: f.Name()}
+	pacer := pace.New()
 	pause := func() error { return pacer.Pause(ctx) }
 	err = s.spool(f, r, pause)
 	if closeErr := f.Close(); err == nil {
@@ -119,7 +120,8 @@ func (s *Snapshot) Close() {
 	_ = os.Remove(s.path) // if this fails, the member removes the file at its next start
 	s.intake.spooledBytes.Add(-s.spooledBytes)
 	s.intake.reservedBytes.Add(-s.reservedBytes)
-	s.spooledBytes, s.reservedBytes = 0, 0
+	s.spooledBytes = 0
+	s.reservedBytes = 0
 }
 
 func (in *Intake) createFile() (*os.File, error) {

@@ -52,7 +52,8 @@ func (s *Snapshot) spool(to io.Writer, r Request, pause func() error) error {
 		} else if err != nil {
 			return err
 		}
-		received, took := s.spooledBytes+int64(len(c.Data)), time.Since(began)
+		received := s.spooledBytes + int64(len(c.Data))
+		took := time.Since(began)
 		if r.RequireMinRate && took > minRateGracePeriod+time.Duration(received/minBytesPerSecond)*time.Second {
 			return status.Errorf(codes.DeadlineExceeded,
 				"the snapshot transfer is too slow: received %d bytes in %v", received, took.Round(time.Second))
@@ -73,7 +74,8 @@ func (s *Snapshot) spool(to io.Writer, r Request, pause func() error) error {
 
 // writeChunk counts the chunk before it checks the space, so that concurrent transfers cannot all claim the same bytes.
 func (s *Snapshot) writeChunk(to io.Writer, c Chunk) error {
-	in, n := s.intake, int64(len(c.Data))
+	in := s.intake
+	n := int64(len(c.Data))
 	s.spooledBytes += n
 	othersBytes := in.spooledBytes.Add(n) - s.spooledBytes
 	pendingBytes := in.writingBytes.Add(n) + c.RemainingBytes
@@ -92,7 +94,8 @@ func (s *Snapshot) writeChunk(to io.Writer, c Chunk) error {
 // pendingBytes. Files count toward the quota because that is the part of the volume that the WAL and the engine's
 // temporary files do not need.
 func (s *Snapshot) checkFileFits(spooledBytes, pendingBytes int64) error {
-	space, used := s.intake.opts.Space, s.intake.opts.Size().QuotaUsageBytes()
+	space := s.intake.opts.Space
+	used := s.intake.opts.Size().QuotaUsageBytes()
 	if used+spooledBytes > space.FileLimitBytes(s.operation) {
 		return fmt.Errorf("%w: %d of %d bytes are in use", ErrOverQuota, used, space.QuotaBytes)
 	}

@@ -17,8 +17,10 @@ func (p ReplicaPhase) Name() string {
 // It is false while the default keyspace is failing, so that callers report that error instead of waiting.
 func (s *ReplicaStatusResponse) IsStandbyLoading() bool {
 	isLoading := func(r *Replica) bool { return r.Source != nil && r.SyncedAtMillis == 0 && r.Error == "" }
-	return s.GetReplica().GetAllKeyspaces() && s.Replica.Error == "" &&
-		(isLoading(s.Replica) || slices.ContainsFunc(s.Keyspaces, isLoading))
+	if !s.GetReplica().GetAllKeyspaces() || s.Replica.Error != "" {
+		return false
+	}
+	return isLoading(s.Replica) || slices.ContainsFunc(s.Keyspaces, isLoading)
 }
 
 // Details describes the state of a replica, or its problem, in one line.
@@ -47,7 +49,8 @@ func (r *Replica) Details() string {
 	case !r.Forced:
 		return fmt.Sprintf("promoted at revision %d; the source is fenced", r.PromotedRevision)
 	}
-	lost, fence := "it never caught up with the source", "the source is NOT fenced, so keep clients away from it"
+	lost := "it never caught up with the source"
+	fence := "the source is NOT fenced, so keep clients away from it"
 	if r.SyncedAtMillis != 0 {
 		lost = "writes that the source acknowledged after " + time.UnixMilli(r.SyncedAtMillis).
 			UTC().Format(time.RFC3339) + " may be missing"

@@ -52,12 +52,17 @@ func connect(ctx context.Context, c *state.ReplicaSource, minRev int64) (winner 
 		err      error
 	}
 	var problems []string
-	results, untried := make(chan attempt), rand.Perm(len(c.Endpoints))
+	results := make(chan attempt)
+	untried := rand.Perm(len(c.Endpoints))
 	for running := 0; ; {
 		var tryNext <-chan time.Time
-		if len(untried) > 0 && (ctx.Err() == nil || len(untried) == len(c.Endpoints)) {
+		isFirstAttempt := len(untried) == len(c.Endpoints)
+		mayAttempt := ctx.Err() == nil || isFirstAttempt
+		if len(untried) > 0 && mayAttempt {
 			endpoint := c.Endpoints[untried[0]]
-			untried, running, tryNext = untried[1:], running+1, time.After(connectAttemptDelay)
+			untried = untried[1:]
+			running++
+			tryNext = time.After(connectAttemptDelay)
 			go func() {
 				src, err := connectToMember(ctx, c, endpoint, minRev)
 				results <- attempt{endpoint, src, err}
@@ -142,7 +147,8 @@ func parseEndpoint(c *state.ReplicaSource, endpoint string) (address string, _ c
 		}
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" || u.User != nil {
+	isHTTP := err == nil && slices.Contains([]string{"http", "https"}, u.Scheme)
+	if !isHTTP || u.Hostname() == "" || u.Port() == "" || u.User != nil {
 		return "", nil, fmt.Errorf("source endpoint %q is not valid: expected http://HOST:PORT or https://HOST:PORT", endpoint)
 	}
 	if u.Scheme == "http" {

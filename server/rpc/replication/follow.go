@@ -35,7 +35,8 @@ func (s *session) follow(ctx context.Context) error {
 		sizeBytes int64
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	queue, space := make(chan queuedEvents, maxQueuedResponses), semaphore.NewWeighted(maxQueuedBytes)
+	queue := make(chan queuedEvents, maxQueuedResponses)
+	space := semaphore.NewWeighted(maxQueuedBytes)
 	// Start at a revision that the replica already has, because etcd before v3.5.16 omits the deletes of the revision
 	// that it has compacted to.
 	stream, err := s.src.watch(ctx, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: s.k.rev()})
@@ -76,7 +77,8 @@ func (s *session) follow(ctx context.Context) error {
 			}
 			for range len(queue) {
 				next := <-queue
-				q.events, q.sizeBytes = append(q.events, next.events...), q.sizeBytes+next.sizeBytes
+				q.events = append(q.events, next.events...)
+				q.sizeBytes += next.sizeBytes
 			}
 			if err := s.applyEvents(ctx, q.events); err != nil {
 				return err
@@ -101,10 +103,17 @@ func eventRev(ev *mvccpb.Event) int64 { return ev.Kv.GetModRevision() }
 // applyEvents proposes the events of whole revisions, in commands of limited size.
 func (s *session) applyEvents(ctx context.Context, events []*mvccpb.Event) error {
 	for len(events) > 0 {
-		rev, first := s.k.rev(), eventRev(events[0])
-		n, sizeBytes := 1, proto.Size(events[0])
-		for ; n < len(events) && (eventRev(events[n]) == eventRev(events[n-1]) ||
-			first > rev && sizeBytes < commandBytes && eventRev(events[n]) == eventRev(events[n-1])+1); n++ {
+		rev := s.k.rev()
+		first := eventRev(events[0])
+		n := 1
+		sizeBytes := proto.Size(events[0])
+		for ; n < len(events); n++ {
+			if startsRevision := eventRev(events[n]) != eventRev(events[n-1]); startsRevision {
+				canBatch := first > rev && sizeBytes < commandBytes && eventRev(events[n]) == eventRev(events[n-1])+1
+				if !canBatch {
+					break
+				}
+			}
 			sizeBytes += proto.Size(events[n])
 		}
 		var err error
@@ -127,7 +136,9 @@ func (s *session) applyEvents(ctx context.Context, events []*mvccpb.Event) error
 }
 
 func (s *session) proposeEvents(ctx context.Context, events []*mvccpb.Event, sizeBytes int) (err error) {
-	k, hasPut, unknown := s.k.Keyspace(), false, map[lease.ID]bool{}
+	k := s.k.Keyspace()
+	hasPut := false
+	unknown := map[lease.ID]bool{}
 	for _, ev := range events {
 		hasPut = hasPut || ev.Type == mvccpb.Event_PUT
 		if id := lease.ID(ev.Kv.GetLease()); id != 0 {
@@ -136,11 +147,13 @@ func (s *session) proposeEvents(ctx context.Context, events []*mvccpb.Event, siz
 			}
 		}
 	}
-	if quota := s.quotaBytes(); hasPut &&
-		(quota >= 0 && k.Size().QuotaUsageBytes()+int64(sizeBytes) >= quota || k.IsOutOfSpace() || k.KV().IsKeyLimitReached()) {
-		return fmt.Errorf(
-			"the source's next changes exceed the quota of %d bytes, or a NOSPACE alarm is active; raise the quota, "+
-				"or compact the source", quota)
+	if quota := s.quotaBytes(); hasPut {
+		exceedsQuota := quota >= 0 && k.Size().QuotaUsageBytes()+int64(sizeBytes) >= quota
+		if exceedsQuota || k.IsOutOfSpace() || k.KV().IsKeyLimitReached() {
+			return fmt.Errorf(
+				"the source's next changes exceed the quota of %d bytes, or a NOSPACE alarm is active; "+
+					"raise the quota, or compact the source", quota)
+		}
 	}
 	c := state.ReplicaChanges{Events: events}
 	if c.Leases, err = s.src.fetchLeases(ctx, slices.Collect(maps.Keys(unknown))); err != nil {

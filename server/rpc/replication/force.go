@@ -14,8 +14,10 @@ var errNoData = errors.New("the replica cannot be promoted, because it has no co
 // hasCompleteCopy reports whether a replica has all data of its source as of some revision. One that was started again
 // keeps the data of its earlier source until it loads, but a tenant that a standby has just created has none.
 func hasCompleteCopy(k keyspace, r *state.Replication) bool {
-	isRestarting := r.Phase == state.PhaseStarting && !r.Cancelable && (k.tenant == nil || k.Keyspace().KV().RowBytes() > 0)
-	return r.Phase == state.PhaseFollowing || r.Phase == state.PhasePromoting || isRestarting
+	if isRestarting := r.Phase == state.PhaseStarting && !r.Cancelable; isRestarting {
+		return k.tenant == nil || k.Keyspace().KV().RowBytes() > 0
+	}
+	return r.Phase == state.PhaseFollowing || r.Phase == state.PhasePromoting
 }
 
 // forcedKeyspace is a keyspace that was promoted by force, with its former source.
@@ -27,7 +29,8 @@ type forcedKeyspace struct {
 // forcePromotion promotes k and those of its children that have data, without their source. Unless detach is set, it
 // then tries to fence the source.
 func (m *Manager) forcePromotion(ctx context.Context, k keyspace, detach bool) error {
-	r, all := k.replication(), m.children(k)
+	r := k.replication()
+	all := m.children(k)
 	var config *state.ReplicaSource
 	switch {
 	case !r.IsReplica(): // children remain if they had no data, or if 0.3.0 had lost track of them

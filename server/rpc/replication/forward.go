@@ -47,7 +47,8 @@ type Response interface {
 // must have authorized it after AwaitCurrentUsers. It returns once this member has applied the response's revision.
 // A write that a replica has acknowledged therefore survives even a forced promotion.
 func (m *Manager) Forward(ctx context.Context, b admin.Backend, request proto.Message) (resp Response, err error) {
-	k, kind := keyspace{Backend: b}, writeRequest
+	k := keyspace{Backend: b}
+	kind := writeRequest
 	switch request.(type) {
 	case *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest:
 		kind = readRequest
@@ -70,7 +71,8 @@ func (m *Manager) Forward(ctx context.Context, b admin.Backend, request proto.Me
 // ReadBarrier blocks until this member has applied every write that the source acknowledged before the call. It
 // returns nil at once for a keyspace that is not a replica.
 func (m *Manager) ReadBarrier(ctx context.Context, b admin.Backend) error {
-	k, rev := keyspace{Backend: b}, int64(0)
+	k := keyspace{Backend: b}
+	rev := int64(0)
 	err := m.withSource(ctx, k, readRequest, func(ctx context.Context, c *connection) (err error) {
 		rev, err = c.sharedRevision(ctx)
 		return err
@@ -92,7 +94,9 @@ func awaitSourceRevision(ctx context.Context, k keyspace, rev int64) error {
 		return rpcerr.FromContext(ctx)
 	}
 	// A forced promotion skips the revisions that the replica had not received.
-	if p := k.replication().Promotion; err != nil || p != nil && rev > p.Revision {
+	p := k.replication().Promotion
+	wasSkipped := p != nil && rev > p.Revision
+	if err != nil || wasSkipped {
 		return rpctypes.ErrGRPCTimeout
 	}
 	return nil
@@ -114,7 +118,8 @@ func (m *Manager) withSource(ctx context.Context, k keyspace, kind requestKind, 
 			return ErrNotReplica
 		case state.PhaseStarting, state.PhaseLoading:
 			// Before the first load has finished, the users who authorize a renewal may not be the source's.
-			if isReload := r.Phase == state.PhaseLoading && !k.Keyspace().IsFirstLoad(); !isReload || kind != renewalRequest {
+			isReload := r.Phase == state.PhaseLoading && !k.Keyspace().IsFirstLoad()
+			if !isReload || kind != renewalRequest {
 				return rpcerr.ToGRPC(mvcc.ErrRetired)
 			}
 		case state.PhasePromoting:
@@ -153,7 +158,8 @@ func (m *Manager) withSource(ctx context.Context, k keyspace, kind requestKind, 
 }
 
 func (s *source) call(ctx context.Context, request proto.Message) (Response, error) {
-	kv, leases := pb.NewKVClient(s), pb.NewLeaseClient(s)
+	kv := pb.NewKVClient(s)
+	leases := pb.NewLeaseClient(s)
 	switch r := request.(type) {
 	case *pb.PutRequest:
 		return kv.Put(ctx, r)

@@ -54,13 +54,19 @@ type authStatus struct {
 
 // isEnforcedBy reports whether users allow nothing that the source would deny.
 func (a *authStatus) isEnforcedBy(users *auth.State) bool {
-	return !a.enabled || users.Enabled() && users.Revision() == a.revision
+	if !a.enabled {
+		return true
+	}
+	return users.Enabled() && users.Revision() == a.revision
 }
 
 // recentAuthStatus returns the cached auth status, or waits for a new one if that is too old.
 func (c *connection) recentAuthStatus(ctx context.Context) (*authStatus, error) {
 	last, refreshed := c.cachedAuthStatus()
-	if refreshed == nil || last != nil && time.Since(last.readAt) < maxAuthStatusAge {
+	if refreshed == nil {
+		return last, nil
+	}
+	if last != nil && time.Since(last.readAt) < maxAuthStatusAge {
 		return last, nil
 	}
 	select {

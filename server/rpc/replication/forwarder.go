@@ -78,7 +78,8 @@ func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *s
 			f.mu.Unlock()
 			return c, nil
 		}
-		if err := f.err; err != nil && (f.connecting != nil || time.Since(f.endedAt) < reconnectInterval) {
+		isBackingOff := f.connecting != nil || time.Since(f.endedAt) < reconnectInterval
+		if err := f.err; err != nil && isBackingOff {
 			f.mu.Unlock()
 			return nil, err
 		}
@@ -87,7 +88,8 @@ func (f *forwarder) connection(ctx context.Context, m *Manager, k keyspace, r *s
 			f.connecting = make(chan struct{})
 			go f.connect(m, k, r)
 		}
-		connecting, previous := f.connecting, f.err
+		connecting := f.connecting
+		previous := f.err
 		f.mu.Unlock()
 		select {
 		case <-connecting:
@@ -108,7 +110,9 @@ func (f *forwarder) connect(m *Manager, k keyspace, r *state.Replication) {
 		f.current = &connection{source: src}
 	}
 	close(f.connecting)
-	f.connecting, f.err, f.endedAt = nil, err, time.Now()
+	f.connecting = nil
+	f.err = err
+	f.endedAt = time.Now()
 }
 
 // connection is a connection to a source that the requests of many clients share.

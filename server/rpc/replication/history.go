@@ -46,7 +46,8 @@ func (s *session) recordDivergence(ctx context.Context, k keyspace, evidence err
 			refusePromotion(r, evidence)
 		}
 		endSession(r)
-		r.Divergence, r.Error = errorText(evidence), ""
+		r.Divergence = errorText(evidence)
+		r.Error = ""
 		return nil
 	})
 	if err == nil { // otherwise, the next attempt finds the evidence again
@@ -86,7 +87,8 @@ const (
 )
 
 func (p positions) compare() (nextCheck, error) {
-	r, incarnation := p.replica, p.source.Incarnation
+	r := p.replica
+	incarnation := p.source.Incarnation
 	isKnown := r.SourceIncarnation != 0 && incarnation != 0
 	isSame := isKnown && r.SourceIncarnation == incarnation
 	isCompacted := p.sourceCompactedTo > p.rev
@@ -243,10 +245,12 @@ func checkAppliedEvents(kv keyReader, events []*mvccpb.Event) error {
 		key string
 		rev int64
 	}
-	results, isRepeated := map[change]*mvccpb.Event{}, map[change]bool{}
+	results := map[change]*mvccpb.Event{}
+	isRepeated := map[change]bool{}
 	for _, ev := range events {
 		c := change{string(ev.Kv.GetKey()), eventRev(ev)}
-		results[c], isRepeated[c] = ev, results[c] != nil
+		isRepeated[c] = results[c] != nil
+		results[c] = ev
 	}
 	for c, ev := range results {
 		after, err := readKey(kv, ev.Kv.GetKey(), c.rev)
@@ -254,9 +258,11 @@ func checkAppliedEvents(kv keyReader, events []*mvccpb.Event) error {
 		if ev.Type == mvccpb.Event_DELETE && err == nil {
 			var before *mvccpb.KeyValue
 			if before, err = readKey(kv, ev.Kv.GetKey(), c.rev-1); errors.Is(err, mvcc.ErrCompacted) {
-				before, err = ev.Kv, nil
+				before = ev.Kv
+				err = nil
 			}
-			isSame = after == nil && (before != nil || isRepeated[c])
+			existed := before != nil || isRepeated[c]
+			isSame = after == nil && existed
 		}
 		if err != nil {
 			return err
@@ -273,7 +279,9 @@ func compareWithSnapshot(
 	ctx context.Context, kv keyReader, export func(chunkBytes int, put func([]mvcc.Row) error) error, needsCommonKey bool,
 ) error {
 	// A row that an unfinished compaction has left behind looks like a conflict, so a key's later rows overrule it.
-	conflicts, rev, pacer := map[string]bool{}, kv.Rev(), pace.New()
+	conflicts := map[string]bool{}
+	rev := kv.Rev()
+	pacer := pace.New()
 	err := export(commandBytes, func(rows []mvcc.Row) error {
 		for _, row := range rows {
 			var theirs mvccpb.KeyValue
@@ -288,8 +296,9 @@ func compareWithSnapshot(
 			if err != nil {
 				return err
 			}
-			if proto.Equal(ours, &theirs) ||
-				theirs.ModRevision > rev && ours.GetCreateRevision() == theirs.CreateRevision && ours.GetVersion() < theirs.Version {
+			isLaterVersion := theirs.ModRevision > rev && ours.GetCreateRevision() == theirs.CreateRevision &&
+				ours.GetVersion() < theirs.Version
+			if proto.Equal(ours, &theirs) || isLaterVersion {
 				needsCommonKey = false
 			} else {
 				conflicts[string(theirs.Key)] = true

@@ -39,10 +39,11 @@ func (l *keyspaceLister) list(ctx context.Context, src *source, deletedNames ...
 
 // find returns the source's keyspace with a name, or nil if there is none or an import has only reserved the name.
 func (l keyspaceList) find(name string) *metastorepb.Keyspace {
-	if k := l.byName[name]; k != nil && (!k.Importing || k.Replica) {
-		return k
+	k := l.byName[name]
+	if isOnlyReserved := k != nil && k.Importing && !k.Replica; isOnlyReserved {
+		return nil
 	}
-	return nil
+	return k
 }
 
 // lastDeletion returns the source's record of the last deletion under a name, or nil. theirs is the keyspace that has

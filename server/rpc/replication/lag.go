@@ -40,13 +40,15 @@ func (s *session) trackLag(ctx context.Context) error {
 	var targetRev int64
 	var targetAt time.Time
 	var sourceKeyspaces keyspaceLister
-	lastRev, lastProgressAt := s.k.rev(), time.Now()
+	lastRev := s.k.rev()
+	lastProgressAt := time.Now()
 	for polledAt := (time.Time{}); ; {
 		if err := sleep(ctx, time.Until(polledAt.Add(pollInterval))); err != nil {
 			return err
 		}
 		if polledAt = time.Now(); s.isTrackedByStandby() {
-			targetRev, lastProgressAt = 0, polledAt
+			targetRev = 0
+			lastProgressAt = polledAt
 			continue
 		}
 		revBefore := s.k.rev()
@@ -57,7 +59,8 @@ func (s *session) trackLag(ctx context.Context) error {
 			return errSourceReplaced
 		}
 		if targetRev == 0 {
-			targetRev, targetAt = sourceRev, polledAt
+			targetRev = sourceRev
+			targetAt = polledAt
 		}
 		wait, cancel := context.WithTimeout(ctx, pollInterval)
 		recordKeyspaces := s.trackKeyspaces(wait, &sourceKeyspaces)
@@ -65,13 +68,15 @@ func (s *session) trackLag(ctx context.Context) error {
 		cancel()
 		rev := s.k.rev()
 		if rev >= targetRev || rev != lastRev {
-			lastRev, lastProgressAt = rev, time.Now()
+			lastRev = rev
+			lastProgressAt = time.Now()
 		} else if time.Since(lastProgressAt) > stallTimeout {
 			return errors.New("the source has stopped sending events")
 		}
 		if rev >= targetRev {
 			err := s.update(ctx, func(r *state.Replication) error {
-				r.SyncedAtUnixMillis, r.SourceRevision = targetAt.UnixMilli(), max(sourceRev, rev)
+				r.SyncedAtUnixMillis = targetAt.UnixMilli()
+				r.SourceRevision = max(sourceRev, rev)
 				recordKeyspaces(r)
 				return nil
 			})
@@ -96,7 +101,8 @@ func (s *session) sourceRevision(ctx context.Context) (int64, error) {
 // revisions or ctx is done. It returns the function that records the result. A keyspace that this fails for polls
 // its source itself, and reports the error.
 func (s *session) trackKeyspaces(ctx context.Context, lister *keyspaceLister) (record func(*state.Replication)) {
-	polledAt, record := time.Now(), func(*state.Replication) {}
+	polledAt := time.Now()
+	record = func(*state.Replication) {}
 	if !s.k.replication().IsStandby() {
 		return record
 	}
@@ -110,7 +116,8 @@ func (s *session) trackKeyspaces(ctx context.Context, lister *keyspaceLister) (r
 	}
 	lagging := map[string]int64{}
 	for _, k := range s.children(s.k) {
-		r, theirs := k.replication(), list.byName[k.name()]
+		r := k.replication()
+		theirs := list.byName[k.name()]
 		isComparable := r.Phase == state.PhaseFollowing && canFollow(r) &&
 			theirs.GetRevision() >= max(revsBefore[k.name()], 1) && !theirs.Replica
 		if isComparable {
@@ -121,6 +128,7 @@ func (s *session) trackKeyspaces(ctx context.Context, lister *keyspaceLister) (r
 		}
 	}
 	return func(r *state.Replication) {
-		r.KeyspacesSyncedAtUnixMillis, r.LaggingKeyspaces = polledAt.UnixMilli(), lagging
+		r.KeyspacesSyncedAtUnixMillis = polledAt.UnixMilli()
+		r.LaggingKeyspaces = lagging
 	}
 }

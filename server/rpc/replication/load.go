@@ -55,7 +55,8 @@ func (s *session) load(ctx context.Context, check snapshotCheck) error {
 		if err := file.Admit(ctx, s.k.Keyspace().KV().RowBytes(), need.TotalRowBytes); err != nil {
 			return cmp.Or(ctx.Err(), rejectSnapshot("%w", err))
 		}
-		began, pacer := time.Now(), pace.NewForProposals(s.opts.DefaultServer.ActivityCounter)
+		began := time.Now()
+		pacer := pace.NewForProposals(s.opts.DefaultServer.ActivityCounter)
 		for from, to := int64(0), int64(0); to != math.MaxInt64; from = to {
 			if to, err = s.k.Keyspace().KV().NextDiscardRev(from); err != nil {
 				return err
@@ -136,7 +137,8 @@ func (s *session) withSnapshot(
 	if err != nil {
 		return rejectSnapshot("%w", err)
 	}
-	if need.AuthMemoryBytes > maxRevisionBytes || s.k.tenant != nil && need.AuthMemoryBytes > access.MaxAuthStoreBytes {
+	exceedsTenantLimit := s.k.tenant != nil && need.AuthMemoryBytes > access.MaxAuthStoreBytes
+	if need.AuthMemoryBytes > maxRevisionBytes || exceedsTenantLimit {
 		return rejectSnapshot("its users and roles need %d bytes or more, which exceeds the limit", need.AuthMemoryBytes)
 	}
 	data, err := file.ReadLeasesAndAuth()

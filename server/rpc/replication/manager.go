@@ -71,7 +71,8 @@ func (m *Manager) Run(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		leaderChanged, ids := m.opts.LeaderChanged(), map[state.KeyspaceID]bool{}
+		leaderChanged := m.opts.LeaderChanged()
+		ids := map[state.KeyspaceID]bool{}
 		for _, k := range m.keyspacesWhere((*state.Replication).IsReplica) {
 			if ids[k.id()] = true; !needsSession(k) {
 				continue
@@ -188,7 +189,9 @@ func (m *Manager) sourceConfig(r *state.Replication) (*state.ReplicaSource, erro
 		return nil, errors.New("the standby has not identified this keyspace's source yet")
 	}
 	c := *parent.Source
-	c.Keyspace, c.ClusterID, c.AllKeyspaces = r.Source.Keyspace, r.Source.ClusterID, false
+	c.Keyspace = r.Source.Keyspace
+	c.ClusterID = r.Source.ClusterID
+	c.AllKeyspaces = false
 	return &c, nil
 }
 

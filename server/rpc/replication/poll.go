@@ -30,7 +30,9 @@ const (
 // interrupt the events, but keeps the replica from being promoted.
 func (s *session) pollAndPromote(ctx context.Context) error {
 	for {
-		digest, rev, polledAt := s.k.replication().SourceDigest, s.k.rev(), time.Now()
+		digest := s.k.replication().SourceDigest
+		rev := s.k.rev()
+		polledAt := time.Now()
 		err := s.syncMetadata(ctx)
 		if ctx.Err() != nil || isAuthError(err) || errors.Is(err, errSourceIsReplica) || errors.Is(err, errSourceReplaced) {
 			return cmp.Or(ctx.Err(), err)
@@ -50,7 +52,10 @@ func (s *session) pollAndPromote(ctx context.Context) error {
 				return err
 			}
 			isIdle := err == nil && s.k.rev() == rev && s.isIdle(digest) && time.Since(polledAt) < idlePollInterval
-			wait = (isIdle || time.Now().Before(next)) && (err != nil || !s.k.replication().PromotionRequested)
+			if isPollDue := !isIdle && !time.Now().Before(next); isPollDue {
+				break
+			}
+			wait = err != nil || !s.k.replication().PromotionRequested
 		}
 	}
 }
@@ -63,7 +68,8 @@ func (s *session) isIdle(digest uint64) bool {
 }
 
 func (s *session) syncMetadata(ctx context.Context) error {
-	r, rev := s.k.replication(), s.k.rev()
+	r := s.k.replication()
+	rev := s.k.rev()
 	if r.Session != s.id {
 		return errSessionEnded
 	}
@@ -98,7 +104,9 @@ func (s *session) recordSourceState(ctx context.Context, info *metastorepb.Fence
 		return nil
 	}
 	return s.update(ctx, func(r *state.Replication) error {
-		r.SourceIncarnation, r.SourceKeyspaceID, r.Fences = info.Incarnation, info.KeyspaceId, fences
+		r.SourceIncarnation = info.Incarnation
+		r.SourceKeyspaceID = info.KeyspaceId
+		r.Fences = fences
 		return nil
 	})
 }
@@ -157,7 +165,8 @@ func (s *session) syncLeases(ctx context.Context, checkTTLs bool) error {
 	if err != nil {
 		return fmt.Errorf("list the source's leases: %w", err)
 	}
-	listed, missing := make(map[lease.ID]bool, len(r.Leases)), []lease.ID(nil)
+	listed := make(map[lease.ID]bool, len(r.Leases))
+	var missing []lease.ID
 	for _, l := range r.Leases {
 		id := lease.ID(l.ID)
 		if _, known := leases.Lookup(id); !known || checkTTLs {

@@ -41,7 +41,8 @@ func (s *session) promote(ctx context.Context) error {
 
 func refusePromotion(r *state.Replication, reason error) {
 	endSession(r)
-	r.PromotionRequested, r.PromotionError = false, errorText(reason)
+	r.PromotionRequested = false
+	r.PromotionError = errorText(reason)
 }
 
 func (s *session) verifyAndCutOver(ctx context.Context) error {
@@ -90,7 +91,8 @@ func (s *session) compareHashes(ctx context.Context) error {
 		return err
 	}
 	// At the compact revision itself, HashKV may return the hash from before the compaction.
-	at, pacer := rev, pace.New()
+	at := rev
+	pacer := pace.New()
 	if rev == theirs.CompactRev && rev == s.k.rev() {
 		at = 0
 	}
@@ -164,7 +166,8 @@ func (s *session) cutOver(ctx context.Context) error {
 		}
 	}
 	return s.update(ctx, func(r *state.Replication) error {
-		r.SyncedAtUnixMillis, r.SourceRevision = time.Now().UnixMilli(), fenced.Revision
+		r.SyncedAtUnixMillis = time.Now().UnixMilli()
+		r.SourceRevision = fenced.Revision
 		markPromoted(r, &state.Promotion{SourceFenced: true})
 		return nil
 	})
@@ -172,15 +175,23 @@ func (s *session) cutOver(ctx context.Context) error {
 
 // markPromoted makes a replica writable, and drops the credentials for its source.
 func markPromoted(r *state.Replication, p *state.Promotion) {
-	r.Phase, r.Promotion, r.Source, r.Session = state.PhasePrimary, p, nil, 0
-	r.PromotionRequested, r.PromotionError, r.Error, r.Divergence = false, "", "", ""
-	r.KeyspacesSyncedAtUnixMillis, r.LaggingKeyspaces = 0, nil
+	r.Phase = state.PhasePrimary
+	r.Promotion = p
+	r.Source = nil
+	r.Session = 0
+	r.PromotionRequested = false
+	r.PromotionError = ""
+	r.Error = ""
+	r.Divergence = ""
+	r.KeyspacesSyncedAtUnixMillis = 0
+	r.LaggingKeyspaces = nil
 }
 
 // promoteKeyspaces requests the promotion of all children, and reports whether it has finished. They must be
 // promoted first, because they need this replica's credentials.
 func (s *session) promoteKeyspaces(ctx context.Context) (done bool, err error) {
-	pending, allFollowing := s.children(s.k), true
+	pending := s.children(s.k)
+	allFollowing := true
 	for _, k := range pending {
 		r := k.replication()
 		if reason := cmp.Or(r.PromotionError, r.Divergence); reason != "" {

@@ -29,7 +29,8 @@ func (m *Manager) Service() *Service { return &Service{m: m} }
 
 // serve calls do with the current state of the named keyspace, and returns its status.
 func (s *Service) serve(ctx context.Context, name string, do func(keyspace) error) (*metastorepb.ReplicaStatusResponse, error) {
-	o, k := s.m.opts, s.m.defaultKeyspace()
+	o := s.m.opts
+	k := s.m.defaultKeyspace()
 	if name != "" && name != defaultKeyspaceName {
 		tenant, err := o.DefaultServer.ResolveTenantServer(ctx, name)
 		if err != nil {
@@ -151,7 +152,8 @@ func setPromotionRequested(ctx context.Context, k keyspace, requested bool) erro
 		if !requested && r.PromotionRequested {
 			endSession(r)
 		}
-		r.PromotionRequested, r.PromotionError = requested && r.IsReplica(), ""
+		r.PromotionRequested = requested && r.IsReplica()
+		r.PromotionError = ""
 		return nil
 	})
 }
@@ -163,7 +165,8 @@ func (s *Service) Abort(ctx context.Context, request *metastorepb.ReplicaAbortRe
 			switch {
 			case r.PromotionRequested || r.PromotionError != "":
 				endSession(r)
-				r.PromotionRequested, r.PromotionError = false, ""
+				r.PromotionRequested = false
+				r.PromotionError = ""
 			case r.Cancelable:
 				cancelStart(r)
 			case r.IsReplica():

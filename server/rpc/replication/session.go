@@ -49,10 +49,12 @@ type session struct {
 
 // runSessions runs one session after another, as long as k is a replica and this member leads it.
 func (m *Manager) runSessions(ctx context.Context, k keyspace) {
-	delay, needsResync := minRetryDelay, false
+	delay := minRetryDelay
+	needsResync := false
 	for ctx.Err() == nil && needsSession(k) {
 		s := &session{Manager: m, k: k, log: m.opts.Logger.With("keyspace", k.name()), needsResync: needsResync}
-		began, quota := time.Now(), s.quotaBytes()
+		began := time.Now()
+		quota := s.quotaBytes()
 		err := s.run(ctx)
 		if time.Since(began) > requestTimeout {
 			delay = minRetryDelay
@@ -60,7 +62,8 @@ func (m *Manager) runSessions(ctx context.Context, k keyspace) {
 		wait := delay
 		switch needsResync = s.needsResync; {
 		case ctx.Err() != nil || errors.Is(err, errSessionEnded) || errors.Is(err, state.ErrStaleReplication):
-			needsResync, wait = false, 0
+			needsResync = false
+			wait = 0
 		case errors.As(err, new(divergence)):
 			s.recordDivergence(ctx, s.k, err, func(r *state.Replication) bool { return r.Session == s.id })
 			needsResync = false
@@ -112,7 +115,9 @@ func (s *session) update(ctx context.Context, change func(*state.Replication) er
 // requested promotion.
 func (s *session) recordError(ctx context.Context, err error) {
 	text := errorText(err)
-	if r := s.k.replication(); text == r.Error && (!r.PromotionRequested || !isRefusal(err)) {
+	r := s.k.replication()
+	cancelsPromotion := r.PromotionRequested && isRefusal(err)
+	if text == r.Error && !cancelsPromotion {
 		return
 	}
 	if err != nil {
@@ -151,7 +156,8 @@ func (s *session) run(ctx context.Context) error {
 		}
 		endSession(r)
 		r.Session = r.Version + 1
-		s.id, claimed = r.Session, *r
+		s.id = r.Session
+		claimed = *r
 		return nil
 	})
 	if err != nil {
@@ -203,8 +209,11 @@ func (s *session) loadIfNeeded(ctx context.Context, r *state.Replication, info *
 	var check snapshotCheck
 	if r.Phase == state.PhaseFollowing {
 		var canContinue bool
-		if canContinue, check, err = s.verifyHistory(ctx, r, info); err != nil || canContinue && !s.needsResync {
+		if canContinue, check, err = s.verifyHistory(ctx, r, info); err != nil {
 			return err
+		}
+		if canContinue && !s.needsResync {
+			return nil
 		}
 	}
 	if err := s.load(ctx, check); err != nil {

@@ -97,8 +97,11 @@ func (s *source) roundTrip(ctx context.Context, send func(context.Context) error
 	token := s.token.Load()
 	err = restoreErrorCode(send(s.withMetadata(ctx)))
 	// If the login fails, the auth error makes the caller reconnect, which reports the reason.
-	if isAuthError(err) && s.config.Username != "" && (s.token.Load() != token || s.logIn(ctx) == nil) {
-		err = restoreErrorCode(send(s.withMetadata(ctx)))
+	if isAuthError(err) && s.config.Username != "" {
+		tokenRenewed := s.token.Load() != token
+		if tokenRenewed || s.logIn(ctx) == nil {
+			err = restoreErrorCode(send(s.withMetadata(ctx)))
+		}
 	}
 	if err != nil && errors.Is(context.Cause(s.lifetime), errMemberHangs) {
 		return errMemberHangs

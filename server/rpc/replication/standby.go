@@ -102,7 +102,9 @@ func changeObserved(ctx context.Context, k keyspace, f keyspaceFacts, change fun
 		if !r.IsReplica() {
 			rev = f.rev
 		}
-		if r.ID != f.local.ID || r.IsReplica() != f.local.IsReplica() || rev != 0 && rev != k.rev() {
+		roleChanged := r.ID != f.local.ID || r.IsReplica() != f.local.IsReplica()
+		dataChanged := !roleChanged && rev != 0 && rev != k.rev()
+		if roleChanged || dataChanged {
 			return 0, errors.New("it has changed concurrently")
 		}
 		change(r)
@@ -129,7 +131,8 @@ func (s *session) createClaimed(ctx context.Context, theirs *metastorepb.Keyspac
 	if err != nil {
 		return err
 	}
-	catalog, r := s.opts.Catalog, &state.Replication{Version: 1}
+	catalog := s.opts.Catalog
+	r := &state.Replication{Version: 1}
 	defer catalog.BeginImport(theirs.Name)()
 	info := state.KeyspaceInfo{Name: theirs.Name, Settings: settingsOf(s.withSupportedSettings(theirs)), Importing: true}
 	k, err := catalog.CreateKeyspace(ctx, rootIdentity, info)
@@ -174,7 +177,8 @@ func (s *session) bind(ctx context.Context, k keyspace, f keyspaceFacts) error {
 	}
 	return changeObserved(ctx, k, f, func(r *state.Replication) {
 		endSession(r)
-		r.Source, r.Error = &state.ReplicaSource{Keyspace: f.name, ClusterID: f.sourceClusterID}, problem
+		r.Source = &state.ReplicaSource{Keyspace: f.name, ClusterID: f.sourceClusterID}
+		r.Error = problem
 		r.ParentID = s.k.replication().ID
 	})
 }
@@ -198,7 +202,8 @@ func (s *session) copySettings(ctx context.Context, k keyspace, theirs *metastor
 	h := fnv.New64a()
 	_, _ = h.Write(encoded) // writing to a hash never fails
 	r := k.replication()
-	if err != nil || r.SettingsHash == h.Sum64() && r.SourceDigest == digest {
+	isUnchanged := r.SettingsHash == h.Sum64() && r.SourceDigest == digest
+	if err != nil || isUnchanged {
 		return err
 	}
 	if settings := settingsOf(theirs); r.SettingsHash != h.Sum64() {
@@ -215,7 +220,11 @@ func (s *session) copySettings(ctx context.Context, k keyspace, theirs *metastor
 			return err
 		}
 	}
-	return k.update(ctx, func(r *state.Replication) error { r.SettingsHash, r.SourceDigest = h.Sum64(), digest; return nil })
+	return k.update(ctx, func(r *state.Replication) error {
+		r.SettingsHash = h.Sum64()
+		r.SourceDigest = digest
+		return nil
+	})
 }
 
 // wake makes a keyspace's session poll until copySettings records a digest again.

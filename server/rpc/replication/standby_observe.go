@@ -32,13 +32,18 @@ func (o *observer) observe(ctx context.Context, name string, theirs *metastorepb
 	}
 	k = o.tenantKeyspace(local)
 	r := k.replication()
-	if f.local, f.rev = r, k.rev(); !r.IsReplica() || r.Phase == state.PhaseStarting {
+	f.local = r
+	f.rev = k.rev()
+	if !r.IsReplica() || r.Phase == state.PhaseStarting {
 		f.isUnused = checkUnused(k.Keyspace(), f.rev) == nil
 	}
 	// The ID of a keyspace changes when it is moved, restored or recreated. Only the last changes its cluster ID.
-	needsID := isChild(name, r) && r.Divergence == "" && (o.verifyAll || r.SourceKeyspaceID != theirs.GetId())
-	needsFences := !r.IsReplica() && (r.IsFenced() || r.Promotion != nil)
-	if theirs != nil && !theirs.Importing && !theirs.Reloading && (needsID || needsFences) {
+	mayBeRecreated := o.verifyAll || r.SourceKeyspaceID != theirs.GetId()
+	needsID := isChild(name, r) && r.Divergence == "" && mayBeRecreated
+	needsFences := isFencedOrPromoted(r)
+	isServedBySource := theirs != nil && !theirs.Importing && !theirs.Reloading
+	needsQuery := needsID || needsFences
+	if isServedBySource && needsQuery {
 		src, err := o.src.withKeyspace(ctx, name)
 		if err == nil && needsFences {
 			f.sourceFences, err = src.updateFences(ctx, &metastorepb.FenceUpdateRequest{})
@@ -55,4 +60,12 @@ func (o *observer) observe(ctx context.Context, name string, theirs *metastorepb
 		}
 	}
 	return k, f, err
+}
+
+// isFencedOrPromoted reports whether a keyspace is a primary that has been fenced or was once a replica.
+func isFencedOrPromoted(r *state.Replication) bool {
+	if r.IsReplica() {
+		return false
+	}
+	return r.IsFenced() || r.Promotion != nil
 }

@@ -67,9 +67,10 @@ func (f keyspaceFacts) nextStep() keyspaceStep {
 		return stepNone
 	case !isChild(f.name, r):
 		return f.nextStepForOwnKeyspace()
-	case isClaimed(f.name, r) && (f.source == nil || !f.isUnused):
-		return stepSoftDelete
 	case isClaimed(f.name, r):
+		if f.source == nil || !f.isUnused {
+			return stepSoftDelete
+		}
 		return stepClear
 	case r.Divergence != "":
 		return stepNone
@@ -85,7 +86,8 @@ func (f keyspaceFacts) nextStep() keyspaceStep {
 
 // nextStepForOwnKeyspace handles a local keyspace that does not follow the standby's source.
 func (f keyspaceFacts) nextStepForOwnKeyspace() keyspaceStep {
-	r, info := f.local, f.sourceFences
+	r := f.local
+	info := f.sourceFences
 	switch {
 	case f.hasMovedHere():
 		return stepNone
@@ -122,7 +124,10 @@ func (f keyspaceFacts) needsDeletionRecord() bool {
 	case r == nil:
 		return false
 	case isChild(f.name, r):
-		return canFollow(r) && (f.source == nil || f.isReplacedOnSource())
+		if !canFollow(r) {
+			return false
+		}
+		return f.source == nil || f.isReplacedOnSource()
 	}
 	return !f.local.IsReplica() && f.local.IsFenced() && !f.hasMovedHere()
 }
@@ -130,9 +135,11 @@ func (f keyspaceFacts) needsDeletionRecord() bool {
 // wasDeletedOnSource reports whether the source has deleted this very keyspace. A record from another incarnation is
 // about another keyspace, and one with a lower ID or revision is about an earlier one.
 func (f keyspaceFacts) wasDeletedOnSource() bool {
-	d, known := f.deletion, f.local.SourceIncarnation
+	d := f.deletion
+	known := f.local.SourceIncarnation
+	sameIncarnation := known == 0 || f.incarnation == 0 || known == f.incarnation
 	return d != nil && d.Id >= f.local.SourceKeyspaceID && f.rev < d.Revision+state.RevisionSafetyMargin &&
-		(known == 0 || f.incarnation == 0 || known == f.incarnation)
+		sameIncarnation
 }
 
 // needsDiscard reports whether the start of a standby can cover the keyspace only by replacing its data. isRestart is
@@ -141,12 +148,17 @@ func (f keyspaceFacts) needsDiscard(isRestart bool) bool {
 	r := f.local
 	switch f.nextStep() {
 	case stepFollow:
-		return isRestart && (r.Error != "" || r.SourceIncarnation != f.incarnation)
+		if !isRestart {
+			return false
+		}
+		return r.Error != "" || r.SourceIncarnation != f.incarnation
 	case stepDiverge, stepConflict:
 		return true
 	case stepNone:
 		// The source lacks it or is fenced. One that has left is fenced here, and a promoted one is the only copy.
-		isKept := !r.IsReplica() && (r.IsFenced() || isRestart && r.Promotion != nil)
+		isOnlyCopy := isRestart && r.Promotion != nil
+		isProtected := r.IsFenced() || isOnlyCopy
+		isKept := !r.IsReplica() && isProtected
 		return !f.hasMovedHere() && !isKept
 	case stepCreate, stepClaim, stepClear, stepBind, stepRejoin, stepSoftDelete:
 	}

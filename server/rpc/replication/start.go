@@ -99,7 +99,8 @@ func (m *Manager) start(ctx context.Context, k keyspace, src *source, o startOpt
 		return err
 	}
 	c := o.config
-	c.ClusterID, c.AllKeyspaces = src.clusterID, k.tenant == nil && c.Keyspace == "" && info.Keyspace == defaultKeyspaceName
+	c.ClusterID = src.clusterID
+	c.AllKeyspaces = k.tenant == nil && c.Keyspace == "" && info.Keyspace == defaultKeyspaceName
 	var rejoining []observedKeyspace
 	if c.AllKeyspaces {
 		// Claim the other keyspaces first, so that an interrupted start leaves no standby with a writable one.
@@ -135,7 +136,8 @@ type startPlan struct {
 
 // planStart changes r to the state in which k follows the source that info describes.
 func planStart(k keyspace, r *state.Replication, info *metastorepb.FenceUpdateResponse, o startOptions) (p startPlan, err error) {
-	c, rev := o.config, k.rev()
+	c := o.config
+	rev := k.rev()
 	p = startPlan{discard: o.discardDataAtRevision == rev, atRev: rev}
 	// The revision of a healthy replica keeps changing, but its source has all of its data.
 	if r.Phase == state.PhaseFollowing && r.Error == "" && r.Divergence == "" && c.ClusterID == r.Source.ClusterID &&
@@ -154,7 +156,8 @@ func planStart(k keyspace, r *state.Replication, info *metastorepb.FenceUpdateRe
 		}
 		p = startPlan{isUpdate: r.IsStandby() == c.AllKeyspaces}
 		endSession(r)
-		r.Source, r.Error = c, ""
+		r.Source = c
+		r.Error = ""
 		return p, nil
 	}
 	if err := checkNoForeignFence(&state.Replication{}, info.Fences); err != nil {
@@ -195,8 +198,12 @@ func beginReplica(r *state.Replication, c *state.ReplicaSource) {
 
 // skipLoad lets a new replica continue from its own data.
 func skipLoad(r *state.Replication, info *metastorepb.FenceUpdateResponse) {
-	r.Phase, r.Cancelable, r.Promotion, r.Fences = state.PhaseFollowing, false, nil, fencesToCopy(r, info)
-	r.SourceIncarnation, r.SourceKeyspaceID = info.Incarnation, info.KeyspaceId
+	r.Phase = state.PhaseFollowing
+	r.Cancelable = false
+	r.Promotion = nil
+	r.Fences = fencesToCopy(r, info)
+	r.SourceIncarnation = info.Incarnation
+	r.SourceKeyspaceID = info.KeyspaceId
 }
 
 // cancelStart undoes beginReplica.
@@ -210,7 +217,8 @@ func checkUnused(k *state.Keyspace, rev int64) error {
 	if err != nil {
 		return err
 	}
-	users, reason := len(k.Auth().UserNames())+len(k.Auth().RoleNames()), "it was promoted"
+	users := len(k.Auth().UserNames()) + len(k.Auth().RoleNames())
+	reason := "it was promoted"
 	if keys.Count > 0 || k.Leases().Len() > 0 || users > 0 {
 		reason = fmt.Sprintf("it has %d keys, %d leases, and %d users and roles", keys.Count, k.Leases().Len(), users)
 	} else if k.Replication().Promotion == nil {

@@ -28,7 +28,7 @@ func (m *Manager) status(k keyspace) *metastorepb.ReplicaStatusResponse {
 	}
 	for _, t := range m.tenants() {
 		// A tenant's own replica is not the cluster's concern.
-		if r := t.replication(); resp.Replica.AllKeyspaces || r.InheritsSource() || !r.IsReplica() && (r.IsFenced() || r.Promotion != nil) {
+		if r := t.replication(); resp.Replica.AllKeyspaces || r.InheritsSource() || isFencedOrPromoted(r) {
 			resp.Keyspaces = append(resp.Keyspaces, m.describe(t))
 		}
 	}
@@ -50,23 +50,28 @@ func (m *Manager) describe(k keyspace) *metastorepb.Replica {
 		d.AllKeyspaces = c.AllKeyspaces
 		d.LagMillis = max(time.Now().UnixMilli()-max(d.SyncedAtMillis, r.StartedAtUnixMillis), 0)
 	} else if p := r.Promotion; p != nil {
-		d.Phase, d.PromotedRevision = metastorepb.ReplicaPhase_REPLICA_PROMOTED, p.Revision
-		d.Forced, d.Detached, d.SourceFenced = p.Forced, p.Detached, p.SourceFenced
+		d.Phase = metastorepb.ReplicaPhase_REPLICA_PROMOTED
+		d.PromotedRevision = p.Revision
+		d.Forced = p.Forced
+		d.Detached = p.Detached
+		d.SourceFenced = p.SourceFenced
 	}
 	return d
 }
 
 // problem returns what keeps a keyspace from following its source, with the ways out, or "".
 func (m *Manager) problem(k keyspace) string {
-	r, standby := k.replication(), m.defaultKeyspace().replication()
+	r := k.replication()
+	standby := m.defaultKeyspace().replication()
 	child := isChild(k.name(), r)
+	belongsToStandby := child && standby.IsStandby()
 	switch {
 	case r.Divergence != "" && child && standby.IsStandby():
 		return r.Divergence + "; to keep the data, force its promotion; to discard it, delete the keyspace here"
 	case r.Divergence != "":
 		return fmt.Sprintf("%s; to keep the replica's data, force its promotion; otherwise start it again and discard its data "+
 			"at revision %d", r.Divergence, k.rev())
-	case r.InheritsSource() && !canFollow(r) && (!child || !standby.IsStandby()):
+	case r.InheritsSource() && !canFollow(r) && !belongsToStandby:
 		if r.Cancelable {
 			return "a standby was about to replace this keyspace; to make it writable, abort that; otherwise delete it"
 		}

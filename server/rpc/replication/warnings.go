@@ -85,7 +85,8 @@ func (s settings) compareCompaction(ctx context.Context, src grpc.ClientConnInte
 	if s.isAutoCompacted {
 		return "", nil
 	}
-	kv, r := pb.NewKVClient(src), &pb.RangeRequest{Key: []byte(kubernetesCompactionKey), CountOnly: true, Serializable: true}
+	kv := pb.NewKVClient(src)
+	r := &pb.RangeRequest{Key: []byte(kubernetesCompactionKey), CountOnly: true, Serializable: true}
 	if resp, err := kv.Range(ctx, r); err != nil || resp.Count > 0 {
 		return "", err
 	}

@@ -31,8 +31,8 @@ func CheckRangeStream(r *pb.RangeRequest) error {
 	if err := CheckRange(r); err != nil {
 		return err
 	}
-	ordered := r.SortOrder == pb.RangeRequest_NONE ||
-		r.SortTarget == pb.RangeRequest_KEY && r.SortOrder == pb.RangeRequest_ASCEND
+	ascendsByKey := r.SortTarget == pb.RangeRequest_KEY && r.SortOrder == pb.RangeRequest_ASCEND
+	ordered := r.SortOrder == pb.RangeRequest_NONE || ascendsByKey
 	switch {
 	case !ordered:
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")

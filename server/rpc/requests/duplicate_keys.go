@@ -30,7 +30,8 @@ var allKeysInterval = adt.NewStringAffineInterval("\x00", "")
 // CheckDuplicateKeys rejects a transaction branch that puts a key twice, or both puts and deletes it.
 func CheckDuplicateKeys(ops []*pb.RequestOp) error {
 	// A single operation cannot conflict with itself, and most transactions have only one.
-	if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil {
+	isSingleOp := len(ops) == 1 && ops[0].GetRequestTxn() == nil
+	if len(ops) == 0 || isSingleOp {
 		return nil
 	}
 	_, err := buildWriteSet(ops)
@@ -91,7 +92,8 @@ func (t *txnWriteSet) addTxn(r *pb.TxnRequest) error {
 func (t *txnWriteSet) addPut(key string, otherBranch map[string]struct{}) error {
 	_, twice := t.putKeys[key]
 	_, exclusive := otherBranch[key]
-	if twice && !exclusive || t.deletedRanges.Intersects(adt.NewStringAffinePoint(key)) {
+	conflictsWithPut := twice && !exclusive
+	if conflictsWithPut || t.deletedRanges.Intersects(adt.NewStringAffinePoint(key)) {
 		return rpctypes.ErrGRPCDuplicateKey
 	}
 	t.putKeys[key] = struct{}{}

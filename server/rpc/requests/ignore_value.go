@@ -57,7 +57,8 @@ func sumReusedValuesInOps(kv *mvcc.Store, ops []*pb.RequestOp) (sum ReusedValueT
 		if err != nil {
 			return ReusedValueTotals{}, err
 		}
-		sum.Count, sum.Bytes = sum.Count+n.Count, sum.Bytes+n.Bytes
+		sum.Count += n.Count
+		sum.Bytes += n.Bytes
 	}
 	return sum, nil
 }
@@ -65,7 +66,8 @@ func sumReusedValuesInOps(kv *mvcc.Store, ops []*pb.RequestOp) (sum ReusedValueT
 func sumReusedValuesInPut(kv *mvcc.Store, put *pb.PutRequest) (n ReusedValueTotals, err error) {
 	r, err := kv.Range(put.Key, nil, mvcc.RangeOptions{})
 	for _, pair := range r.KVs {
-		n.Count, n.Bytes = 1, len(pair.Value)
+		n.Count = 1
+		n.Bytes = len(pair.Value)
 	}
 	return n, err
 }

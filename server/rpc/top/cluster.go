@@ -54,7 +54,8 @@ type Cluster struct {
 func (c *Collector) SampleCluster(
 	ctx context.Context, cluster Cluster, keyspace string, r *metastorepb.TopRequest,
 ) (*metastorepb.TopResponse, error) {
-	millis, limit := cmp.Or(r.DurationMillis, defaultMillis), int(cmp.Or(r.Limit, defaultLimit))
+	millis := cmp.Or(r.DurationMillis, defaultMillis)
+	limit := int(cmp.Or(r.Limit, defaultLimit))
 	if millis < minMillis || millis > maxMillis {
 		return nil, status.Errorf(codes.InvalidArgument, "the duration is %d ms; it must be from %d to %d ms",
 			millis, minMillis, maxMillis)
@@ -63,7 +64,8 @@ func (c *Collector) SampleCluster(
 		return nil, status.Errorf(codes.InvalidArgument, "the limit is %d; it must be from 1 to %d", limit, maxLimit)
 	}
 	request := peerRequest{keyspace, time.Duration(millis) * time.Millisecond}
-	samples, errs := make([]*tables, len(cluster.Members)), make([]error, len(cluster.Members))
+	samples := make([]*tables, len(cluster.Members))
+	errs := make([]error, len(cluster.Members))
 	peerCtx, cancel := context.WithTimeout(ctx, request.Duration+peerTimeout)
 	defer cancel()
 	var localErr error
@@ -84,7 +86,8 @@ func (c *Collector) SampleCluster(
 	if localErr != nil {
 		return nil, status.Error(codes.ResourceExhausted, localErr.Error())
 	}
-	resp, sum := &metastorepb.TopResponse{DurationMillis: millis}, newTables()
+	resp := &metastorepb.TopResponse{DurationMillis: millis}
+	sum := newTables()
 	for i, m := range cluster.Members {
 		member := &metastorepb.TopMember{Id: m.ID, Name: escape(m.Name)}
 		switch err := errs[i]; {
@@ -100,7 +103,8 @@ func (c *Collector) SampleCluster(
 		}
 		resp.Members = append(resp.Members, member)
 	}
-	resp.Total, resp.Prefixes = sum.Keyspaces.total().toProto(), sum.Prefixes.reduced(limit, minPrefixShare).toProto()
+	resp.Total = sum.Keyspaces.total().toProto()
+	resp.Prefixes = sum.Prefixes.reduced(limit, minPrefixShare).toProto()
 	resp.Clients = sum.Clients.reduced(limit, minShare).toProto()
 	resp.Keyspaces = sum.Keyspaces.reduced(limit, minShare).toProto()
 	return resp, nil

@@ -103,7 +103,8 @@ func (c *Collector) sample(ctx context.Context, keyspace string, duration time.D
 func (c *Collector) start(s *sample) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	running, sameScope := []*sample{s}, 0
+	running := []*sample{s}
+	sameScope := 0
 	if others := c.running.Load(); others != nil {
 		running = append(running, *others...)
 	}
@@ -112,7 +113,8 @@ func (c *Collector) start(s *sample) error {
 			sameScope++
 		}
 	}
-	if sameScope > maxSamplesPerScope || s.keyspace != "" && len(running) > maxTenantSamples {
+	exceedsTenantLimit := s.keyspace != "" && len(running) > maxTenantSamples
+	if sameScope > maxSamplesPerScope || exceedsTenantLimit {
 		return fmt.Errorf("too many samples are being taken; the limit is %d for a keyspace and %d for all tenants",
 			maxSamplesPerScope, maxTenantSamples)
 	}

@@ -78,7 +78,8 @@ func (t table) add(n name, l Load) {
 	if len(t) < maxTableRows {
 		return
 	}
-	total, shares := t.total(), make([]float64, 0, len(t))
+	total := t.total()
+	shares := make([]float64, 0, len(t))
 	for _, row := range t {
 		shares = append(shares, row.shareOf(total))
 	}
@@ -100,14 +101,18 @@ func (t table) total() (total Load) {
 
 // fold moves each row with at most the given share into its parent, deepest first.
 func (t table) fold(share float64) {
-	total, namesByDepth, deepest := t.total(), map[int][]name{}, 0
+	total := t.total()
+	namesByDepth := map[int][]name{}
+	deepest := 0
 	for n := range t {
 		depth := n.depth()
-		namesByDepth[depth], deepest = append(namesByDepth[depth], n), max(deepest, depth)
+		namesByDepth[depth] = append(namesByDepth[depth], n)
+		deepest = max(deepest, depth)
 	}
 	for depth := deepest; depth > 0; depth-- {
 		for _, n := range namesByDepth[depth] {
-			row, parent := t[n], n.parent()
+			row := t[n]
+			parent := n.parent()
 			if row.shareOf(total) > share {
 				continue
 			}
