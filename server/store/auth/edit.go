@@ -18,8 +18,10 @@ type stateEditor struct {
 
 func (s *State) newEditor(b *engine.Batch) stateEditor {
 	next := *s
-	next.usersByName, next.rolesByName = maps.Clone(s.usersByName), maps.Clone(s.rolesByName)
-	next.keyRangesByRole, next.keyRangesByUser = maps.Clone(s.keyRangesByRole), maps.Clone(s.keyRangesByUser)
+	next.usersByName = maps.Clone(s.usersByName)
+	next.rolesByName = maps.Clone(s.rolesByName)
+	next.keyRangesByRole = maps.Clone(s.keyRangesByRole)
+	next.keyRangesByUser = maps.Clone(s.keyRangesByUser)
 	return stateEditor{&next, b}
 }
 
@@ -45,7 +47,8 @@ func (e stateEditor) deleteUser(name string) {
 
 func (e stateEditor) putRole(r *authpb.Role) {
 	name := string(r.Name)
-	e.rolesByName[name], e.keyRangesByRole[name] = r, newRoleKeyRanges(r)
+	e.rolesByName[name] = r
+	e.keyRangesByRole[name] = newRoleKeyRanges(r)
 	for user, u := range e.usersByName {
 		if hasRole(u, name) {
 			e.keyRangesByUser[user] = mergeUserKeyRanges(u, e.keyRangesByRole)

@@ -82,7 +82,8 @@ func (j *JWT) setKeys(private, public []byte) error {
 			return fmt.Errorf("%w: priv-key has %d bytes, but FIPS 140 requires at least %d", ErrInvalidOptions, len(private),
 				minFIPSHMACKeyBytes)
 		}
-		j.signingKey, j.verificationKey = private, private
+		j.signingKey = private
+		j.verificationKey = private
 		return nil
 	}
 	return fmt.Errorf("unsupported signing method: %T", j.signingMethod)
@@ -125,7 +126,8 @@ func setKeyPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 		if err != nil {
 			return err
 		}
-		j.signingKey, j.verificationKey = k, k.Public()
+		j.signingKey = k
+		j.verificationKey = k.Public()
 	}
 	if len(public) > 0 {
 		p, err := parsePublic(public)

@@ -42,7 +42,12 @@ func isValidPermissionRange(key, end []byte) bool {
 }
 
 // endsBefore reports whether the end of range s is less than the end of range o.
-func (s keyRange) endsBefore(o keyRange) bool { return !s.unbounded && (o.unbounded || s.to < o.to) }
+func (s keyRange) endsBefore(o keyRange) bool {
+	if s.unbounded {
+		return false
+	}
+	return o.unbounded || s.to < o.to
+}
 
 // mergedKeyRanges is a sorted list of key ranges, no two of which overlap or are adjacent. The list therefore
 // covers a range only if a single element covers it.
@@ -57,12 +62,14 @@ func mergeKeyRanges(list []keyRange) mergedKeyRanges {
 			continue
 		}
 		last := len(out) - 1
-		if last < 0 || (!out[last].unbounded && out[last].to < s.from) {
+		followsGap := last >= 0 && !out[last].unbounded && out[last].to < s.from
+		if last < 0 || followsGap {
 			out = append(out, s)
 			continue
 		}
 		if out[last].endsBefore(s) {
-			out[last].to, out[last].unbounded = s.to, s.unbounded
+			out[last].to = s.to
+			out[last].unbounded = s.unbounded
 		}
 	}
 	return out
@@ -72,7 +79,10 @@ func mergeKeyRanges(list []keyRange) mergedKeyRanges {
 // counts as covered if its start key is.
 func (list mergedKeyRanges) covers(s keyRange) bool {
 	i := sort.Search(len(list), func(i int) bool { return list[i].from > s.from }) - 1
-	if i < 0 || (!list[i].unbounded && list[i].to <= s.from) {
+	if i < 0 {
+		return false
+	}
+	if containsStart := list[i].unbounded || list[i].to > s.from; !containsStart {
 		return false
 	}
 	return !list[i].endsBefore(s)
@@ -83,7 +93,10 @@ func (list mergedKeyRanges) covers(s keyRange) bool {
 func (list mergedKeyRanges) forEachUncoveredRange(yield func(from, to []byte) bool) {
 	from := ""
 	for _, s := range list {
-		if from < s.from && !yield([]byte(from), []byte(s.from)) || s.unbounded {
+		if from < s.from && !yield([]byte(from), []byte(s.from)) {
+			return
+		}
+		if s.unbounded {
 			return
 		}
 		from = s.to
@@ -128,7 +141,8 @@ func mergeUserKeyRanges(u *authpb.User, roles map[string]*roleKeyRanges) *userKe
 	var read, write []keyRange
 	for _, name := range u.Roles {
 		if r := roles[name]; r != nil {
-			read, write = append(read, r.readable...), append(write, r.writable...)
+			read = append(read, r.readable...)
+			write = append(write, r.writable...)
 		}
 	}
 	return &userKeyRanges{readable: mergeKeyRanges(read), writable: mergeKeyRanges(write), unmergedRangeCount: len(read) + len(write)}

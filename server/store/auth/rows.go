@@ -106,7 +106,9 @@ func Open(r engine.Reader, prefix engine.KeyPrefix) (*State, error) {
 // is unchanged.
 func (s *State) Replace(b *engine.Batch, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) (*State, error) {
 	// Decode the new rows, so that the result is exactly what Open returns after a restart.
-	next, rows, prefixLen := newState(s.prefix), engine.NewBatch(), len(rowKey(s.prefix, "", ""))
+	next := newState(s.prefix)
+	rows := engine.NewBatch()
+	prefixLen := len(rowKey(s.prefix, "", ""))
 	ImportUsersAndRoles(rows, s.prefix, enabled, revision, users, roles)
 	if err := rows.ForEachOp(func(op engine.Op) error { return next.decodeRow(op.Key[prefixLen:], bytes.Clone(op.Value)) }); err != nil {
 		return nil, err
@@ -169,7 +171,8 @@ var errTruncated = errors.New("unexpected end of row")
 
 func (d *decoder) setError(err error) {
 	if d.err == nil {
-		d.err, d.remaining = err, nil
+		d.err = err
+		d.remaining = nil
 	}
 }
 
@@ -210,7 +213,8 @@ func (d *decoder) readUint64() uint64 {
 // readUvarint reads a uvarint, which must be encoded in as few bytes as possible.
 func (d *decoder) readUvarint() uint64 {
 	v, n := binary.Uvarint(d.remaining)
-	if n <= 0 || (n > 1 && d.remaining[n-1] == 0) {
+	isOverlong := n > 1 && d.remaining[n-1] == 0
+	if n <= 0 || isOverlong {
 		d.setError(errors.New("invalid uvarint"))
 		return 0
 	}
@@ -242,7 +246,8 @@ func (d *decoder) readRole(name string) *authpb.Role {
 	r := &authpb.Role{Name: []byte(name)}
 	for n := d.readUvarint(); n > 0 && d.err == nil; n-- {
 		p := &authpb.Permission{PermType: authpb.Permission_Type(d.readUvarint32())}
-		p.Key, p.RangeEnd = d.readBytes(), d.readBytes()
+		p.Key = d.readBytes()
+		p.RangeEnd = d.readBytes()
 		r.KeyPermission = append(r.KeyPermission, p)
 	}
 	return r

@@ -174,7 +174,8 @@ func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) err
 		if err := decodeRow(row, &kv); err != nil || rev > upTo {
 			return err
 		}
-		key, value = appendRecordKey(key[:0], g.id, kv.Key, c.opts.TrackSizesOnly), value[:0]
+		key = appendRecordKey(key[:0], g.id, kv.Key, c.opts.TrackSizesOnly)
+		value = value[:0]
 		if !deleted {
 			value = appendRecordValue(value, rev, changed.Leases[kv.Lease], row, kv.Key, c.opts.TrackSizesOnly)
 		}

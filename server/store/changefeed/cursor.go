@@ -71,7 +71,9 @@ func (c *Cursor) NextRequest(readerID uint64) *metastorepb.ChangesRequest {
 func (c *Cursor) BeginBaseSnapshot() {
 	for _, k := range c.progressByOriginalKeyspaceID {
 		k.Position = proto.CloneOf(k.Position)
-		k.Position.Copying, k.Position.CopyFrom, k.Position.Description = true, nil, 0
+		k.Position.Copying = true
+		k.Position.CopyFrom = nil
+		k.Position.Description = 0
 	}
 }
 
@@ -95,7 +97,8 @@ func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 				return fmt.Errorf("%w: the response continues from revision %d, but the previous response ended at revision %d",
 					ErrCorrupt, changed.AfterRevision, previous.Position.Revision)
 			}
-			k.Description, k.HasReceivedAllKeys = cmp.Or(k.Description, previous.Description), k.HasReceivedAllKeys ||
+			k.Description = cmp.Or(k.Description, previous.Description)
+			k.HasReceivedAllKeys = k.HasReceivedAllKeys ||
 				previous.HasReceivedAllKeys
 		}
 		c.setKeyspaceProgress(k.Position.Origin, k)

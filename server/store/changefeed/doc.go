@@ -62,7 +62,8 @@ func ValidateResponseRows(r *metastorepb.ChangesResponse) error {
 
 // decodeRow decodes at least the key and the lease of a row into kv.
 func decodeRow(row []byte, kv *mvccpb.KeyValue) error {
-	kv.Key, kv.Lease = nil, 0
+	kv.Key = nil
+	kv.Lease = 0
 	if err := mvcc.DecodeRow(row, kv); err != nil {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}

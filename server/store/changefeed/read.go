@@ -133,7 +133,8 @@ type keyspaceReader struct {
 // readChanges reads the keyspace's changes after the client's position. If the client has no position, or
 // those changes are no longer available, it tells the client to start over with a full copy of the keys.
 func (k *keyspaceReader) readChanges() error {
-	kv, beginning := k.Keyspace.KV(), metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
+	kv := k.Keyspace.KV()
+	beginning := metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
 	latest := kv.Rev()
 	if k.requestedPosition != nil {
 		k.changesToSend = &metastorepb.KeyspaceChanges{
@@ -182,7 +183,8 @@ var errHistoryDiverged = errors.New("changes: the keyspace's revision history di
 // readFromPosition reads the changes after the requested position, up to revision latest.
 func (k *keyspaceReader) readFromPosition(latest int64) error {
 	p := k.changesToSend.Position
-	if p.Revision < 0 || p.Revision > latest || p.Revision == latest && p.Sub > 0 {
+	isInsideNextRevision := p.Revision == latest && p.Sub > 0
+	if p.Revision < 0 || p.Revision > latest || isInsideNextRevision {
 		return errHistoryDiverged
 	}
 	switch sum, err := k.checksumAtRevision(p.Revision); {
@@ -191,11 +193,13 @@ func (k *keyspaceReader) readFromPosition(latest int64) error {
 	case sum != 0 && p.Sum != 0 && sum != p.Sum:
 		return errHistoryDiverged
 	}
-	full, rows := false, mvcc.NewResponseBuffer(k.estimateRowBufferBytes(latest-p.Revision))
+	full := false
+	rows := mvcc.NewResponseBuffer(k.estimateRowBufferBytes(latest - p.Revision))
 	last, err := k.Keyspace.KV().ScanChanges(mvcc.Revision{Main: p.Revision + 1, Sub: p.Sub}, latest,
 		func(at mvcc.Revision, row []byte) bool {
 			if full = len(rows) > 0 && len(rows)+maxRowHeaderBytes+len(row) > k.remainingBytes; full {
-				p.Revision, p.Sub = at.Main-1, at.Sub
+				p.Revision = at.Main - 1
+				p.Sub = at.Sub
 				return false
 			}
 			rows = appendRow(rows, at.Main, at.Tombstone, row)
@@ -205,7 +209,8 @@ func (k *keyspaceReader) readFromPosition(latest int64) error {
 		return err
 	}
 	if !full && last > p.Revision {
-		p.Revision, p.Sub = last, 0
+		p.Revision = last
+		p.Sub = 0
 	}
 	k.reachedLatestRevision = p.Revision == latest
 	k.changesToSend.Rows = rows
@@ -269,7 +274,9 @@ func (k *keyspaceReader) addLeaseTTLs(rows []byte) error {
 // addKeyspaceDescription adds the keyspace's name, settings, users and roles to the response. It omits them
 // if they match the hash that the client sent, which means that they have not changed.
 func (k *keyspaceReader) addKeyspaceDescription() error {
-	p, users, s := k.changesToSend.Position, k.Keyspace.Auth(), k.Settings
+	p := k.changesToSend.Position
+	users := k.Keyspace.Auth()
+	s := k.Settings
 	p.Id = uint32(k.Keyspace.ID())
 	h := fnv.New64a()
 	// Writing to a hash never fails.
@@ -348,7 +355,9 @@ func (k *keyspaceReader) readBaseSnapshotChunk() error {
 			return err
 		}
 		if n := len(result.KVs); int64(n) < limit {
-			p.Copying, p.CopyFrom, k.changesToSend.Copied = false, nil, true
+			p.Copying = false
+			p.CopyFrom = nil
+			k.changesToSend.Copied = true
 		} else {
 			p.CopyFrom = append(slices.Clone(result.KVs[n-1].Key), 0)
 		}

@@ -49,7 +49,8 @@ func decodeRowSize(value []byte) int64 { return consumeUvarint(&value) }
 // returns the row's revision and lease TTL.
 func decodeRecord(b, key, value []byte) (rev, ttlSeconds int64, row []byte) {
 	consumeUvarint(&value) // skip the row length
-	rev, ttlSeconds = consumeUvarint(&value), consumeUvarint(&value)
+	rev = consumeUvarint(&value)
+	ttlSeconds = consumeUvarint(&value)
 	keyOffset := consumeUvarint(&value)
 	return rev, ttlSeconds, append(append(append(b, value[:keyOffset]...), key[generationIDBytes:]...), value[keyOffset:]...)
 }

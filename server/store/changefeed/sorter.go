@@ -96,7 +96,9 @@ func (s *externalSorter) totalRunBytes() (n int64) {
 // close releases all memory and files. The sorter is empty afterwards.
 func (s *externalSorter) close() error {
 	err := closeRuns(s.sortedRuns)
-	s.recordBuffer, s.bufferedRecords, s.sortedRuns = nil, nil, nil
+	s.recordBuffer = nil
+	s.bufferedRecords = nil
+	s.sortedRuns = nil
 	return err
 }
 
@@ -128,7 +130,8 @@ func (s *externalSorter) writeSortedBuffer(to *recordSpool) error {
 			return err
 		}
 	}
-	s.recordBuffer, s.bufferedRecords = s.recordBuffer[:0], s.bufferedRecords[:0]
+	s.recordBuffer = s.recordBuffer[:0]
+	s.bufferedRecords = s.bufferedRecords[:0]
 	return nil
 }
 

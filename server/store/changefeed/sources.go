@@ -33,9 +33,11 @@ func ListKeyspaceSources(
 	if catalog == nil {
 		return all, nil
 	}
-	synced, listed := map[state.GroupID]bool{state.FirstGroup: true}, map[state.KeyspaceID]bool{}
+	synced := map[state.GroupID]bool{state.FirstGroup: true}
+	listed := map[state.KeyspaceID]bool{}
 	for _, k := range catalog.Keyspaces() {
-		i, ready := catalog.CatalogEntry(k), k.IsServable()
+		i := catalog.CatalogEntry(k)
+		ready := k.IsServable()
 		source := KeyspaceSource{OriginalID: catalog.OriginalKeyspaceID(k.ID()), Name: i.Name, Settings: i.Settings}
 		if ready && !synced[k.Group()] {
 			if err := barrier(ctx, k); err != nil {
@@ -52,9 +54,11 @@ func ListKeyspaceSources(
 		case ready && !listed[source.OriginalID]:
 			// At the end of a move between Raft groups, the keyspace is listed twice, once in each group.
 			// Read only the first copy.
-			source.Keyspace, synced[k.Group()] = k, true
+			source.Keyspace = k
+			synced[k.Group()] = true
 		}
-		all, listed[source.OriginalID] = append(all, source), true
+		all = append(all, source)
+		listed[source.OriginalID] = true
 	}
 	return all, nil
 }

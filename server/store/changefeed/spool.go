@@ -109,7 +109,8 @@ func (r *recordSpoolReader) next() bool {
 	}
 	if err == nil {
 		record := slices.Grow(r.key[:0], int(keyBytes+valueBytes))[:keyBytes+valueBytes]
-		r.key, r.value = record[:keyBytes], record[keyBytes:]
+		r.key = record[:keyBytes]
+		r.value = record[keyBytes:]
 		_, err = io.ReadFull(r.reader, record)
 	}
 	if err != nil {

@@ -79,7 +79,9 @@ func (b *Batch) DeleteRange(s Space, from, to []byte) {
 }
 
 func (b *Batch) appendOp(r storedOp, key, rest []byte) {
-	r.keyOffset, r.keyLen, r.valueOrRangeEndLen = len(b.keyValueBuffer), len(key), len(rest)
+	r.keyOffset = len(b.keyValueBuffer)
+	r.keyLen = len(key)
+	r.valueOrRangeEndLen = len(rest)
 	b.keyValueBuffer = append(append(b.keyValueBuffer, key...), rest...)
 	b.ops = append(b.ops, r)
 }
@@ -87,7 +89,9 @@ func (b *Batch) appendOp(r storedOp, key, rest []byte) {
 // Reset empties the batch and keeps its memory for reuse.
 func (b *Batch) Reset() {
 	clear(b.ops)
-	b.keyValueBuffer, b.ops, b.uncopiedValueBytes = b.keyValueBuffer[:0], b.ops[:0], 0
+	b.keyValueBuffer = b.keyValueBuffer[:0]
+	b.ops = b.ops[:0]
+	b.uncopiedValueBytes = 0
 }
 
 // Len returns the number of operations in the batch.

@@ -18,7 +18,8 @@ func (s *ScratchAllocator) Alloc(n int) []byte {
 		return make([]byte, n)
 	}
 	if n > len(s.block)-s.usedBytes {
-		s.block, s.usedBytes = make([]byte, min(max(n, 2*len(s.block)), maxRetainedScratchBytes)), 0
+		s.block = make([]byte, min(max(n, 2*len(s.block)), maxRetainedScratchBytes))
+		s.usedBytes = 0
 	}
 	s.usedBytes += n
 	return s.block[s.usedBytes-n : s.usedBytes : s.usedBytes]

@@ -92,7 +92,8 @@ func (p *KeyspaceData) writeSnapshotFile(ctx context.Context, f *os.File, metada
 	if _, err := f.WriteAt(l.encodeMetaPages(pageSizeBytes), 0); err != nil {
 		return err
 	}
-	sum, database := sha256.New(), io.NewSectionReader(f, 0, int64(l.pageCount)*pageSizeBytes)
+	sum := sha256.New()
+	database := io.NewSectionReader(f, 0, int64(l.pageCount)*pageSizeBytes)
 	if _, err := io.Copy(sum, database); err != nil {
 		return err
 	}
@@ -119,7 +120,8 @@ func (p *KeyspaceData) forEachKeyBucketRow(fn func(key, row []byte) error) error
 	var sub uint64
 	return p.ForEachRow(func(rev int64, row []byte) error {
 		if sub++; rev != last {
-			last, sub = rev, 0
+			last = rev
+			sub = 0
 		}
 		key = appendRevision(key[:0], rev)
 		binary.BigEndian.PutUint64(key[encodedRevisionBytes-8:], sub)

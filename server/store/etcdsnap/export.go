@@ -71,7 +71,8 @@ func (f *File) ExportRevisions(chunkBytes int, put func([]mvcc.Row) error) error
 // bucket key is in detach.
 func exportKeys(tx *bbolt.Tx, detach map[string]bool, chunkBytes int, put func([]mvcc.Row, *engine.Batch) error) error {
 	var part []mvcc.Row
-	size, none := 0, engine.NewBatch()
+	size := 0
+	none := engine.NewBatch()
 	err := tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {
 		if detach[string(k)] {
 			var err error
@@ -84,7 +85,8 @@ func exportKeys(tx *bbolt.Tx, detach map[string]bool, chunkBytes int, put func([
 			return nil
 		}
 		err := put(part, none)
-		part, size = part[:0], 0
+		part = part[:0]
+		size = 0
 		return err
 	})
 	if err != nil || len(part) == 0 {
@@ -96,7 +98,8 @@ func exportKeys(tx *bbolt.Tx, detach map[string]bool, chunkBytes int, put func([
 // rowsWithMissingLease finds the live keys whose lease is not in the file. For each, it returns the encoded
 // revision under which the key's latest value is stored in etcd's key bucket.
 func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
-	leases, attached := tx.Bucket(leaseBucketName), map[string][]byte{}
+	leases := tx.Bucket(leaseBucketName)
+	attached := map[string][]byte{}
 	err := tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {
 		if err := f.maybePause(len(k) + len(v)); err != nil {
 			return err
@@ -105,7 +108,7 @@ func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
 		if err := mvcc.DecodeRow(v, &kv); err != nil {
 			return fmt.Errorf("revision %x: %w", k, err)
 		}
-		if kv.Lease != 0 && (leases == nil || leases.Get(leaseKey(lease.ID(kv.Lease))) == nil) {
+		if isLeaseMissing(leases, lease.ID(kv.Lease)) {
 			attached[string(kv.Key)] = bytes.Clone(k)
 		} else if len(attached) > 0 {
 			delete(attached, string(kv.Key)) // a later revision has overwritten or deleted the key
@@ -117,4 +120,12 @@ func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
 		rows[string(row)] = true
 	}
 	return rows, err
+}
+
+// isLeaseMissing reports whether id refers to a lease that is not in the lease bucket, which may be nil.
+func isLeaseMissing(leases *bbolt.Bucket, id lease.ID) bool {
+	if id == 0 {
+		return false
+	}
+	return leases == nil || leases.Get(leaseKey(id)) == nil
 }

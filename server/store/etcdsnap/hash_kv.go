@@ -14,13 +14,15 @@ import (
 
 // HashKV returns what the HashKV RPC would have returned when the snapshot was taken; see mvcc.Store.HashKV.
 func (f *File) HashKV() (h mvcc.KVHash, err error) {
-	seed, crc := maphash.MakeSeed(), crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	seed := maphash.MakeSeed()
+	crc := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	err = f.withReadTx(func(tx *bbolt.Tx) error {
 		metadata, err := readSnapshotMetadata(tx)
 		if err != nil {
 			return err
 		}
-		h.Rev, h.CompactRev = max(metadata.Revision, 1), metadata.Compaction.ScheduledRev
+		h.Rev = max(metadata.Revision, 1)
+		h.CompactRev = metadata.Compaction.ScheduledRev
 		scan := func(visit func(rev int64, keyHash uint64, k, v []byte)) error {
 			return f.forEachBucketRow(tx, keyBucketName, func(k, v []byte) error {
 				var kv mvccpb.KeyValue

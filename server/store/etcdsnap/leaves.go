@@ -95,7 +95,8 @@ func (r *leafPageReader) bufferedPage(id uint64) (boltPage, bool) {
 
 // readAheadPageCount returns how many pages to read at once: the next leaf and the leaves that closely follow it.
 func (r *leafPageReader) readAheadPageCount() uint64 {
-	first, end := r.remainingLeafIDs[0], r.remainingLeafIDs[0]+1
+	first := r.remainingLeafIDs[0]
+	end := r.remainingLeafIDs[0] + 1
 	for _, id := range r.remainingLeafIDs[1:] {
 		if id < end || (id-first+1)*r.pageSize > maxReadAheadBytes {
 			break
@@ -114,7 +115,8 @@ func (r *leafPageReader) fillBuffer(id, n uint64) error {
 	if uint64(cap(r.buffer)) < size {
 		r.buffer = make([]byte, max(size, maxReadAheadBytes))
 	}
-	r.buffer, r.firstBufferedPageID = r.buffer[:size], id
+	r.buffer = r.buffer[:size]
+	r.firstBufferedPageID = id
 	if _, err := r.file.ReadAt(r.buffer, int64(id*r.pageSize)); err != nil {
 		r.buffer = r.buffer[:0]
 		return fmt.Errorf("read page %d: %w", id, err)
@@ -133,7 +135,9 @@ func (r *leafPageReader) checkIsLeafPage(p boltPage, id uint64) error {
 func (p boltPage) forEachRow(fn func(key, value []byte) error) error {
 	for i := range p.elementCount() {
 		at := p.elementOffset(i)
-		pos, keyLen, valueLen := p.uint32At(at+4), p.uint32At(at+8), p.uint32At(at+12)
+		pos := p.uint32At(at + 4)
+		keyLen := p.uint32At(at + 8)
+		valueLen := p.uint32At(at + 12)
 		key, ok := p.elementData(at, pos, keyLen)
 		value, ok2 := p.elementData(at, pos+keyLen, valueLen)
 		if !ok || !ok2 {

@@ -115,7 +115,8 @@ func appendRevision(b []byte, main int64) []byte {
 // parseMainRevision decodes the main revision from an encoded revision or from a key of the key bucket.
 func parseMainRevision(b []byte) (int64, error) {
 	tombstone := len(b) == encodedRevisionBytes+1 && b[encodedRevisionBytes] == 't'
-	if len(b) != encodedRevisionBytes && !tombstone || b[8] != '_' {
+	validLength := len(b) == encodedRevisionBytes || tombstone
+	if !validLength || b[8] != '_' {
 		return 0, fmt.Errorf("revision %x is malformed: %w", b, engine.ErrCorrupt)
 	}
 	main := int64(binary.BigEndian.Uint64(b))

@@ -46,7 +46,8 @@ func (c *engineImporter) detachKeysFromMissingLeases(tx *bbolt.Tx) (keys int, er
 }
 
 func (c *engineImporter) findMissingLeaseIDs(tx *bbolt.Tx) map[int64]bool {
-	b, missing := tx.Bucket(leaseBucketName), map[int64]bool{}
+	b := tx.Bucket(leaseBucketName)
+	missing := map[int64]bool{}
 	for id := range c.mvccLoader.SampleKeyByLease() {
 		if b == nil || b.Get(leaseKey(lease.ID(id))) == nil {
 			missing[id] = true

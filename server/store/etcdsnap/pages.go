@@ -176,10 +176,13 @@ func (w *pageWalker) readPages(id, n uint64, old boltPage) (boltPage, error) {
 func (w *pageWalker) validateLeaf(p boltPage, last *[]byte, inner nestedBucketValidator) error {
 	for i := range p.elementCount() {
 		at := p.elementOffset(i)
-		pos, keyLen, valueLen := p.uint32At(at+4), p.uint32At(at+8), p.uint32At(at+12)
+		pos := p.uint32At(at + 4)
+		keyLen := p.uint32At(at + 8)
+		valueLen := p.uint32At(at + 12)
 		key, ok := p.elementData(at, pos, keyLen)
 		value, ok2 := p.elementData(at, pos+keyLen, valueLen)
-		if !ok || !ok2 || *last != nil && bytes.Compare(*last, key) >= 0 {
+		outOfOrder := *last != nil && bytes.Compare(*last, key) >= 0
+		if !ok || !ok2 || outOfOrder {
 			return fmt.Errorf("%w: row %d of page %d is invalid", errCorruptPage, i, p.uint64At(0))
 		}
 		if len(key) == 0 || len(key) > bbolt.MaxKeySize { // bbolt never writes an empty or oversized key

@@ -179,7 +179,8 @@ func (f *File) openAndVerify(check HashCheck) error {
 	}
 	file := throttledFileReader{f}
 	verified, err := verifyHash(file, info.Size(), check)
-	if err == nil && (!verified || f.isUntrusted) {
+	needsValidation := !verified || f.isUntrusted
+	if err == nil && needsValidation {
 		err = validatePages(file, tx, f.maxRowBytes)
 	}
 	if err != nil {
@@ -274,7 +275,8 @@ func checkSchema(tx *bbolt.Tx) error {
 	if _, err := fmt.Sscanf(string(v), "%d.%d.", &major, &minor); err != nil {
 		return fmt.Errorf("invalid storage version %q", v)
 	}
-	if major > maxStorageMajor || major == maxStorageMajor && minor > maxStorageMinor {
+	isNewerMinor := major == maxStorageMajor && minor > maxStorageMinor
+	if major > maxStorageMajor || isNewerMinor {
 		return fmt.Errorf("the storage version is %s, but this version supports only up to %d.%d: %w", v,
 			maxStorageMajor, maxStorageMinor, ErrNewerVersion)
 	}

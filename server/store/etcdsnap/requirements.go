@@ -47,7 +47,7 @@ func (f *File) MeasureRequirements(maxAuthBytes int) (d ResourceRequirements, er
 			d.RowCount++
 			d.TotalRowBytes += int64(len(k) + len(v))
 			id, err := validateRevisionRow(k, v)
-			if id != 0 && (leases == nil || leases.Get(leaseKey(id)) == nil) {
+			if isLeaseMissing(leases, id) {
 				d.MissingLeaseRowCount++
 			}
 			return err

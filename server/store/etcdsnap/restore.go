@@ -148,7 +148,8 @@ func (c *SnapshotMetadata) advanceRevisionToLastKey(key []byte) error {
 // readMetaBucket reads the SnapshotMetadata fields that are stored in the meta bucket.
 func readMetaBucket(tx *bbolt.Tx) (c SnapshotMetadata, err error) {
 	meta := tx.Bucket(metaBucketName)
-	c.RaftIndex, c.RaftTerm = decodeUint64OrZero(meta.Get(consistentIndexKey)), decodeUint64OrZero(meta.Get(raftTermKey))
+	c.RaftIndex = decodeUint64OrZero(meta.Get(consistentIndexKey))
+	c.RaftTerm = decodeUint64OrZero(meta.Get(raftTermKey))
 	c.Compaction = mvcc.CompactionState{ScheduledRev: -1, FinishedRev: -1}
 	if v := meta.Get(scheduledCompactRevKey); v != nil {
 		if c.Compaction.ScheduledRev, err = parseMainRevision(v); err != nil {
@@ -255,7 +256,8 @@ func (c *engineImporter) copyPartition(
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	key, n := c.keyPrefix.NewKey(), 0
+	key := c.keyPrefix.NewKey()
+	n := 0
 	prefix := len(key)
 	var sum contentDigest
 	err := rows(func(k, v []byte) error {

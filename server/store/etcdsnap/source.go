@@ -119,7 +119,8 @@ func openSnapshotInZip(file *os.File) (io.ReadCloser, error) {
 			return nil, fmt.Errorf("%s: %w", entry.Name, err)
 		}
 		if detectFormat(header) == formatBolt {
-			snapshot, names = entry, append(names, entry.Name)
+			snapshot = entry
+			names = append(names, entry.Name)
 		}
 	}
 	switch len(names) {

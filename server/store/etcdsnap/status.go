@@ -33,7 +33,8 @@ func (f *File) Status() (Status, error) {
 		s.Version = string(tx.Bucket(metaBucketName).Get(storageVersionKey))
 		return tx.ForEach(s.addBucket)
 	})
-	s.Status.Hash, s.TotalKey = s.crc.Sum32(), len(s.liveKeys)
+	s.Status.Hash = s.crc.Sum32()
+	s.TotalKey = len(s.liveKeys)
 	return s.Status, err
 }
 

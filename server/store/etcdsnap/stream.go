@@ -67,7 +67,8 @@ func (s *Streamer) SizeBytes() int64 { return int64(s.layout.pageCount) * pageSi
 // finally for the database's SHA-256 hash. send must not retain the chunk. send may block for a long time,
 // because no storage engine scan is open while it runs.
 func (s *Streamer) Stream(ctx context.Context, send func(chunk []byte, remaining int64) error) error {
-	sum, remaining := sha256.New(), s.SizeBytes()
+	sum := sha256.New()
+	remaining := s.SizeBytes()
 	w := newBoltTreeWriter(pageSizeBytes, false)
 	w.emittedPages = s.layout.encodeMetaPages(pageSizeBytes)
 	flush := func() error {
@@ -134,11 +135,13 @@ func (s *Streamer) computeLayout(ctx context.Context) error {
 
 // forEachRowSize calls fn for each row of the key bucket. Only the length of row is valid.
 func (s *Streamer) forEachRowSize(pause func() error, fn func(key, row []byte) error) error {
-	view, prefix := s.stateSnapshot, s.stateSnapshot.Prefix.NewKey()
+	view := s.stateSnapshot
+	prefix := s.stateSnapshot.Prefix.NewKey()
 	next := slices.Clone(prefix)
 	var blank []byte
 	err := view.RowSizes.ForEach(view, pause, func(key []byte, valueBytes int) error {
-		next, blank = append(append(next[:0], key...), 0), slices.Grow(blank, valueBytes)
+		next = append(append(next[:0], key...), 0)
+		blank = slices.Grow(blank, valueBytes)
 		return fn(key[len(prefix):], blank[:valueBytes])
 	})
 	if err != nil {
@@ -149,7 +152,8 @@ func (s *Streamer) forEachRowSize(pause func() error, fn func(key, row []byte) e
 
 // scanRows calls fn for the rows of the key bucket, starting at the engine key from.
 func (s *Streamer) scanRows(from []byte, afterChunk func() error, fn func(key, row []byte) error) error {
-	r, prefix := chunkedScanReader{s.stateSnapshot, afterChunk}, s.stateSnapshot.Prefix.NewKey()
+	r := chunkedScanReader{s.stateSnapshot, afterChunk}
+	prefix := s.stateSnapshot.Prefix.NewKey()
 	return r.Scan(engine.RevisionsSpace, from, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
 		err := fn(key[len(prefix):], row)
 		return err == nil, err
@@ -159,7 +163,8 @@ func (s *Streamer) scanRows(from []byte, afterChunk func() error, fn func(key, r
 // newDatabaseRows returns iterators over the rows to write to the snapshot. The iterators call afterChunk each
 // time they have read about scanChunkBytes.
 func (s *Streamer) newDatabaseRows(afterChunk func() error) databaseRows {
-	r, prefix := chunkedScanReader{s.stateSnapshot, afterChunk}, s.stateSnapshot.Prefix.NewKey()
+	r := chunkedScanReader{s.stateSnapshot, afterChunk}
+	prefix := s.stateSnapshot.Prefix.NewKey()
 	return databaseRows{
 		metadataRows: s.metadataRows,
 		forEachLease: func(fn func(lease.Lease) error) error { return lease.ForEachStoredLease(r, s.stateSnapshot.Prefix, fn) },

@@ -95,7 +95,8 @@ func (w *boltTreeWriter) finishTree() (root uint64) {
 }
 
 func (w *boltTreeWriter) reset() {
-	w.currentPageByLevel, w.lastKey = w.currentPageByLevel[:1], w.lastKey[:0]
+	w.currentPageByLevel = w.currentPageByLevel[:1]
+	w.lastKey = w.lastKey[:0]
 	w.currentPageByLevel[0].reset()
 }
 
@@ -130,7 +131,8 @@ func (w *boltTreeWriter) ensurePageHasSpace(level, size int) *pageBuilder {
 // finishPage completes the page that is being filled at a tree level and adds it to its parent branch page.
 // The next page of that level reuses its memory.
 func (w *boltTreeWriter) finishPage(level int) {
-	p, id := w.currentPageByLevel[level], w.emitPage(level)
+	p := w.currentPageByLevel[level]
+	id := w.emitPage(level)
 	if level+1 == len(w.currentPageByLevel) {
 		w.currentPageByLevel = append(w.currentPageByLevel, &pageBuilder{})
 	}
@@ -141,7 +143,8 @@ func (w *boltTreeWriter) finishPage(level int) {
 // emitPage assigns the next page ID to the page that is being filled at a tree level, and appends the encoded
 // page to emittedPages.
 func (w *boltTreeWriter) emitPage(level int) (id uint64) {
-	p, id := w.currentPageByLevel[level], w.nextPageID
+	p := w.currentPageByLevel[level]
+	id = w.nextPageID
 	pages := (p.sizeBytes() + w.pageSize - 1) / w.pageSize
 	w.nextPageID += uint64(pages)
 	if !w.layoutOnly {
@@ -164,8 +167,10 @@ func (p *pageBuilder) reset() {
 func (p *pageBuilder) removeLastChild() (key []byte, id uint64) {
 	last := len(p.encodedElements) - pageElementBytes
 	from := binary.LittleEndian.Uint32(p.encodedElements[last:])
-	key, id = bytes.Clone(p.keyValueData[from:]), binary.LittleEndian.Uint64(p.encodedElements[last+8:])
-	p.encodedElements, p.keyValueData = p.encodedElements[:last], p.keyValueData[:from]
+	key = bytes.Clone(p.keyValueData[from:])
+	id = binary.LittleEndian.Uint64(p.encodedElements[last+8:])
+	p.encodedElements = p.encodedElements[:last]
+	p.keyValueData = p.keyValueData[:from]
 	return key, id
 }
 
@@ -179,9 +184,11 @@ func (p *pageBuilder) firstKey(level int) []byte {
 
 // encode appends the page to b, padded with zeros to sizeBytes.
 func (p *pageBuilder) encode(b []byte, level int, id uint64, pages, sizeBytes int) []byte {
-	flags, position := uint16(branchPageFlag), 0
+	flags := uint16(branchPageFlag)
+	position := 0
 	if level == 0 {
-		flags, position = leafPageFlag, 4
+		flags = leafPageFlag
+		position = 4
 	}
 	end := len(b) + sizeBytes
 	b = appendPageHeader(b, id, flags, p.elementCount(), pages)

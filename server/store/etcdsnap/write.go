@@ -70,7 +70,8 @@ func (s databaseRows) forEachBucketRow(bucket []byte, fn func(key, value []byte)
 	case bytes.Equal(bucket, leaseBucketName):
 		var key, value []byte
 		return s.forEachLease(func(l lease.Lease) error {
-			key, value = binary.BigEndian.AppendUint64(key[:0], uint64(l.ID)), appendLease(value[:0], l)
+			key = binary.BigEndian.AppendUint64(key[:0], uint64(l.ID))
+			value = appendLease(value[:0], l)
 			return fn(key, value)
 		})
 	}

@@ -26,7 +26,8 @@ func peekBytesField(message []byte, tag byte) []byte {
 	for len(message) > 1 {
 		at := message[0]
 		v, n := binary.Uvarint(message[1:])
-		if n <= 0 || at&7 != 0 && at != tag {
+		isOtherNonVarint := at&7 != 0 && at != tag
+		if n <= 0 || isOtherNonVarint {
 			return nil
 		}
 		if message = message[1+n:]; at == tag {

@@ -36,7 +36,8 @@ func (t *singleCompareTxn) decode(body []byte) bool {
 			return false
 		}
 		t.comparePointers[0] = &t.compare
-		t.request.Compare, body = t.comparePointers[:], rest
+		t.request.Compare = t.comparePointers[:]
+		body = rest
 	}
 	for i, branch := range []*[]*pb.RequestOp{&t.request.Success, &t.request.Failure} {
 		if op, rest, ok := cutBytesField(body, protowire.Number(2+i)); ok {
@@ -44,7 +45,8 @@ func (t *singleCompareTxn) decode(body []byte) bool {
 				return false
 			}
 			t.opPointers[i] = &t.branchOps[i]
-			*branch, body = t.opPointers[i:i+1:i+1], rest
+			*branch = t.opPointers[i : i+1 : i+1]
+			body = rest
 		}
 	}
 	return len(body) == 0
@@ -55,7 +57,8 @@ func tryDecodeCompare(body []byte, c *pb.Compare) bool {
 	result, body, _ := cutVarintField(body, 1)
 	target, body, _ := cutVarintField(body, 2)
 	key, body, hasKey := cutBytesField(body, 3)
-	c.Result, c.Key = pb.Compare_CompareResult(result), key
+	c.Result = pb.Compare_CompareResult(result)
+	c.Key = key
 	var ok bool
 	var n uint64
 	switch target {
@@ -64,10 +67,12 @@ func tryDecodeCompare(body []byte, c *pb.Compare) bool {
 		c.TargetUnion = &pb.Compare_Version{Version: int64(n)}
 	case uint64(pb.Compare_CREATE):
 		n, body, ok = cutVarintField(body, 5)
-		c.Target, c.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{CreateRevision: int64(n)}
+		c.Target = pb.Compare_CREATE
+		c.TargetUnion = &pb.Compare_CreateRevision{CreateRevision: int64(n)}
 	case uint64(pb.Compare_MOD):
 		n, body, ok = cutVarintField(body, 6)
-		c.Target, c.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: int64(n)}
+		c.Target = pb.Compare_MOD
+		c.TargetUnion = &pb.Compare_ModRevision{ModRevision: int64(n)}
 	}
 	return ok && hasKey && len(body) == 0
 }

@@ -71,9 +71,11 @@ func (r *Registry) PollCheckpoints(now time.Time, interval time.Duration, limit 
 		return nil
 	}
 	if s.unvisitedCount == 0 && now.Sub(s.roundStartedAt) >= interval {
-		s.roundStartedAt, s.unvisitedCount = now, len(r.leaseList)
+		s.roundStartedAt = now
+		s.unvisitedCount = len(r.leaseList)
 	}
-	due, s.corrections = s.corrections, nil
+	due = s.corrections
+	s.corrections = nil
 	s.unvisitedCount = min(s.unvisitedCount, len(r.leaseList))
 	for n := 0; s.unvisitedCount > 0 && n < maxLeasesVisitedPerCall && len(due) < limit; n++ {
 		s.unvisitedCount--

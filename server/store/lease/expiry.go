@@ -26,11 +26,15 @@ const (
 func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.isPrimary, r.promotedAt, r.promotionTTLExtension = true, now, max(extend, 0)
+	r.isPrimary = true
+	r.promotedAt = now
+	r.promotionTTLExtension = max(extend, 0)
 	r.promotionCount++
-	r.checkpoints.roundStartedAt, r.checkpoints.unvisitedCount = now, 0
+	r.checkpoints.roundStartedAt = now
+	r.checkpoints.unvisitedCount = 0
 	clear(r.leasesAwaitingTimer)
-	r.expiryQueue, r.pendingTimerCount = expiryQueue{}, len(r.leaseList)
+	r.expiryQueue = expiryQueue{}
+	r.pendingTimerCount = len(r.leaseList)
 	r.startPendingTimers(now)
 }
 
@@ -51,7 +55,8 @@ func (r *Registry) Demote() {
 	defer r.mu.Unlock()
 	r.isPrimary = false
 	clear(r.leasesAwaitingTimer)
-	r.expiryQueue, r.pendingTimerCount = expiryQueue{}, 0
+	r.expiryQueue = expiryQueue{}
+	r.pendingTimerCount = 0
 }
 
 // isTimerRunning reports whether the expiry timer of a lease is running. The caller must hold mu.
@@ -115,11 +120,13 @@ func (r *Registry) IDsSortedByExpiry(now time.Time) []ID {
 		order uint64
 	}
 	r.mu.RLock()
-	all, primary := make([]leaseExpiry, 0, len(r.leasesByID)), r.isPrimary
+	all := make([]leaseExpiry, 0, len(r.leasesByID))
+	primary := r.isPrimary
 	for id, e := range r.leasesByID {
 		d := leaseExpiry{id: id}
 		if primary {
-			d.at, d.order = e.deadline, e.grantSeq
+			d.at = e.deadline
+			d.order = e.grantSeq
 			if !r.isTimerRunning(e) {
 				d.at = r.initialDeadline(e, now)
 			}
@@ -168,7 +175,9 @@ func (r *Registry) lookupAndStartTimer(id ID, now time.Time) (*leaseEntry, error
 
 func (r *Registry) startTimer(e *leaseEntry, now time.Time) {
 	e.deadline = r.initialDeadline(e, now)
-	e.nextCheckAt, e.reportedExpired, e.promotionCountAtTimerStart = e.deadline, false, r.promotionCount
+	e.nextCheckAt = e.deadline
+	e.reportedExpired = false
+	e.promotionCountAtTimerStart = r.promotionCount
 	delete(r.leasesAwaitingTimer, e.ID)
 	r.expiryQueue.push(e)
 }
@@ -212,7 +221,8 @@ func (r *Registry) PollExpired(now time.Time, limit int) (ids []ID, keys int) {
 			requeued++
 			continue
 		}
-		e.nextCheckAt, e.reportedExpired = now.Add(revokeRetryInterval), true
+		e.nextCheckAt = now.Add(revokeRetryInterval)
+		e.reportedExpired = true
 		r.expiryQueue.fix(e)
 		expired = append(expired, e)
 		keys += max(1, len(e.attachedKeys))

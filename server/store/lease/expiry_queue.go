@@ -38,7 +38,8 @@ func (d *expiryQueue) Less(i, j int) bool {
 
 func (d *expiryQueue) Swap(i, j int) {
 	d.entries[i], d.entries[j] = d.entries[j], d.entries[i]
-	d.entries[i].heapIndex, d.entries[j].heapIndex = int32(i), int32(j)
+	d.entries[i].heapIndex = int32(i)
+	d.entries[j].heapIndex = int32(j)
 }
 
 // Push appends a *leaseEntry.

@@ -22,7 +22,9 @@ func NewImporter(e engine.Engine, prefix engine.KeyPrefix) (*Importer, error) {
 	f := &Importer{keysByLease: map[ID]map[string]struct{}{}}
 	var err error
 	if f.registry, err = Open(e, prefix); errors.Is(err, engine.ErrCorrupt) {
-		f.registry, f.sawCorruptRow, err = NewEmptyRegistry(prefix), true, nil
+		f.registry = NewEmptyRegistry(prefix)
+		f.sawCorruptRow = true
+		err = nil
 	}
 	return f, err
 }

@@ -220,7 +220,8 @@ func decodeRow(id, value []byte) (Lease, error) {
 		return Lease{}, fmt.Errorf("lease row has an ID of %d bytes instead of 8: %w", len(id), engine.ErrCorrupt)
 	}
 	hasCheckpoint := len(value) == checkpointRowValueBytes && value[0] == checkpointRowFormatVersion
-	if !hasCheckpoint && (len(value) != rowValueBytes || value[0] != rowFormatVersion) {
+	isPlainRow := len(value) == rowValueBytes && value[0] == rowFormatVersion
+	if !hasCheckpoint && !isPlainRow {
 		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d or %d: %w", id, rowFormatVersion,
 			checkpointRowFormatVersion, engine.ErrCorrupt)
 	}
@@ -286,9 +287,11 @@ func (r *Registry) remove(id ID) *leaseEntry {
 	delete(r.leasesByID, id)
 	delete(r.leasesAwaitingTimer, id)
 	last := len(r.leaseList) - 1
-	r.leaseList[e.listIndex], r.leaseList[last].listIndex = r.leaseList[last], e.listIndex
+	r.leaseList[e.listIndex] = r.leaseList[last]
+	r.leaseList[last].listIndex = e.listIndex
 	r.leaseList[last] = nil
-	r.leaseList, r.pendingTimerCount = r.leaseList[:last], min(r.pendingTimerCount, last)
+	r.leaseList = r.leaseList[:last]
+	r.pendingTimerCount = min(r.pendingTimerCount, last)
 	if r.isTimerRunning(e) {
 		r.expiryQueue.remove(e)
 	}

@@ -87,7 +87,8 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) er
 	if s.IsRetired() {
 		return ErrRetired
 	}
-	m.Header.AppliedIndex, m.Header.AppliedTerm = at.Index, at.Term
+	m.Header.AppliedIndex = at.Index
+	m.Header.AppliedTerm = at.Term
 	return m.Finish()
 }
 
@@ -119,7 +120,8 @@ func OpenCheckpoint(
 		return nil, checkpointAt, err
 	}
 	checkpointAt = AppliedEntryID{h.AppliedIndex, h.AppliedTerm}
-	isLater := checkpointAt.Index > applied.Index || checkpointAt.Index == applied.Index && checkpointAt.Term != applied.Term
+	termConflicts := checkpointAt.Index == applied.Index && checkpointAt.Term != applied.Term
+	isLater := checkpointAt.Index > applied.Index || termConflicts
 	// A compaction beyond the checkpoint may have removed the tombstone of a key that is live in it.
 	if h.KeyspacePrefix != uint32(prefix) || isLater || int64(h.AppliedIndex) < loadedAt ||
 		c.FinishedRev < h.CompactRevision || c.ScheduledRev > h.Revision {
@@ -183,7 +185,8 @@ func sortRowsAfterCheckpoint(
 	e engine.Engine, prefix engine.KeyPrefix, rev int64, c CompactionState, maxRows int,
 ) (newer *keyindex.RevisionSorter, newest int64, err error) {
 	var kv mvccpb.KeyValue
-	newer, newest = keyindex.NewRevisionSorter(), rev
+	newer = keyindex.NewRevisionSorter()
+	newest = rev
 	// The checkpoint's revision may have no rows if it was compacted or is the initial revision of an empty
 	// store.
 	found := rev <= max(c.ScheduledRev, firstRevision)

@@ -38,8 +38,11 @@ func (c *countCache) previousPage(rev int64, from, to []byte) (closest *rangeCou
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, e := range c.counts {
-		if e.rev == rev && bytes.Equal(e.to, to) && bytes.Compare(e.from, from) <= 0 &&
-			(closest == nil || bytes.Compare(e.from, closest.from) > 0) {
+		isEarlierPage := e.rev == rev && bytes.Equal(e.to, to) && bytes.Compare(e.from, from) <= 0
+		if !isEarlierPage {
+			continue
+		}
+		if closest == nil || bytes.Compare(e.from, closest.from) > 0 {
 			closest = e
 		}
 	}
@@ -51,7 +54,8 @@ func (c *countCache) replace(previous *rangeCount, next rangeCount) {
 	if len(next.from)+len(next.to) > maxCachedCountKeyBytes {
 		return
 	}
-	next.from, next.to = bytes.Clone(next.from), bytes.Clone(next.to)
+	next.from = bytes.Clone(next.from)
+	next.to = bytes.Clone(next.to)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if i := slices.Index(c.counts, previous); i >= 0 || len(c.counts) == maxCachedCounts {

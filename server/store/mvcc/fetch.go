@@ -75,7 +75,10 @@ var rowFetcherPool = sync.Pool{New: func() any { return new(rowFetcher) }}
 // release returns the rowFetcher to the pool.
 func (f *rowFetcher) release() {
 	f.reset()
-	f.kvAllocator, f.expectedKVCount, f.rowCopier, f.bytesPerLoadStep = slabAllocator[mvccpb.KeyValue]{}, 0, nil, 0
+	f.kvAllocator = slabAllocator[mvccpb.KeyValue]{}
+	f.expectedKVCount = 0
+	f.rowCopier = nil
+	f.bytesPerLoadStep = 0
 	rowFetcherPool.Put(f)
 }
 
@@ -84,7 +87,10 @@ func (f *rowFetcher) reset() {
 	clear(f.pendingKVs)
 	clear(f.loadedRows)
 	clear(f.rowsToCache)
-	f.kvs, f.pendingKVs, f.loadedRows, f.rowsToCache = f.kvs[:0], f.pendingKVs[:0], f.loadedRows[:0], f.rowsToCache[:0]
+	f.kvs = f.kvs[:0]
+	f.pendingKVs = f.pendingKVs[:0]
+	f.loadedRows = f.loadedRows[:0]
+	f.rowsToCache = f.rowsToCache[:0]
 	f.scratch.Reset()
 }
 
@@ -113,14 +119,18 @@ func (v *readView) loadPendingKVs(f *rowFetcher, res *RangeResult, o RangeOption
 // loadEncodedKVs is loadPendingKVs for a protobuf-encoded result. It moves the rows to the result about one
 // buffer at a time, so that a long read reuses its scratch memory instead of holding every row twice.
 func (v *readView) loadEncodedKVs(f *rowFetcher, res *RangeResult, o RangeOptions) error {
-	encoded, loaded, sizeBytes := 0, 0, 0
+	encoded := 0
+	loaded := 0
+	sizeBytes := 0
 	err := v.store.loadRowsInBatches(f, o.ReserveBytes, func(batchRows, batchBytes int) {
-		loaded, sizeBytes = loaded+batchRows, sizeBytes+batchBytes
+		loaded += batchRows
+		sizeBytes += batchBytes
 		if sizeBytes >= responseBufferBytes || loaded == len(f.pendingKVs) {
 			f.appendEncodedRows(res, o.ProtobufFieldTag, f.pendingKVs[encoded:loaded])
 			clear(f.pendingKVs[encoded:loaded])
 			f.scratch.Reset()
-			encoded, sizeBytes = loaded, 0
+			encoded = loaded
+			sizeBytes = 0
 		}
 	})
 	f.reset()
@@ -263,7 +273,9 @@ func (s *Store) loadRowBatch(f *rowFetcher, batch []pendingKV, reserve func(int)
 		return 0, nil
 	}
 	clear(f.loadedRows) // keep a pooled rowFetcher from retaining the previous rows
-	f.engineKeyBuffer, f.engineKeys, f.loadedRows = f.engineKeyBuffer[:0], f.engineKeys[:0], f.loadedRows[:0]
+	f.engineKeyBuffer = f.engineKeyBuffer[:0]
+	f.engineKeys = f.engineKeys[:0]
+	f.loadedRows = f.loadedRows[:0]
 	// Allocate the full capacity now, so that the appends below do not move the buffer that engineKeys points
 	// into.
 	f.engineKeyBuffer = slices.Grow(f.engineKeyBuffer, len(batch)*(rowKeyLen+1))
@@ -344,7 +356,9 @@ func (f *rowFetcher) sortByRevision(part []pendingKV) {
 			continue
 		}
 		f.readOrder = append(f.readOrder, rowToLoad{part[i].revision.Main, part[i].revision.Sub, int32(i)})
-		ascending = ascending && (i == 0 || part[i-1].revision.Before(part[i].revision))
+		if ascending && i > 0 {
+			ascending = part[i-1].revision.Before(part[i].revision)
+		}
 	}
 	if !ascending {
 		slices.SortFunc(f.readOrder, func(a, b rowToLoad) int {
@@ -412,7 +426,9 @@ func (m *pendingKV) setRow(row []byte) error {
 		return fmt.Errorf("revision %d.%d: %w", m.revision.Main, m.revision.Sub, err)
 	}
 	if m.keysOnly { // copy the key, because a slice of the row would keep the value in memory too
-		m.kv.Key, m.kv.Value, m.kv.Lease = bytes.Clone(m.kv.Key), nil, 0
+		m.kv.Key = bytes.Clone(m.kv.Key)
+		m.kv.Value = nil
+		m.kv.Lease = 0
 		m.encodedRow = releasedRowSentinel
 	}
 	return nil

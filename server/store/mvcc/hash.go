@@ -97,10 +97,12 @@ type kvHasher struct {
 }
 
 func (h *kvHasher) startAtRevision(rev int64) {
-	h.hashRev, h.visibilityRev = rev, h.compactRev
+	h.hashRev = rev
+	h.visibilityRev = h.compactRev
 	h.crc = crc32.Update(0, crc32cTable, []byte(etcdKeyBucketName))
 	prefix := h.store.prefix
-	h.nextKey, h.endKey = prefix.NewKey(), appendRevisionPrefix(nil, prefix, rev+1)
+	h.nextKey = prefix.NewKey()
+	h.endKey = appendRevisionPrefix(nil, prefix, rev+1)
 	if rev < 0 {
 		h.endKey = h.nextKey
 	}
@@ -129,7 +131,8 @@ func (h *kvHasher) hashRows(maxRows int) (done bool, err error) {
 // searchChunkForVisibleKey checks the next batch of keys in the index for one that exists at revision
 // h.hashRev.
 func (h *kvHasher) searchChunkForVisibleKey() {
-	x, found := h.store.index, false
+	x := h.store.index
+	found := false
 	h.store.mu.RLock()
 	more := h.visibleKeySearch.visitNextChunk(x, func(id keyindex.KeyID, _ bool) bool {
 		_, found = x.VisibleRevision(id, h.hashRev)

@@ -190,7 +190,8 @@ func (h *historyReader) dropRevisionIfTooLarge(n int) bool {
 	if h.sizeBytes+n*eventOverheadBytes <= h.maxRevisionBytes {
 		return false
 	}
-	h.nextRev, h.skippedLargeRevision = h.rows[n-1].revision.Main, true
+	h.nextRev = h.rows[n-1].revision.Main
+	h.skippedLargeRevision = true
 	h.dropRevisionsFrom(h.nextRev)
 	return true
 }
@@ -260,7 +261,8 @@ func (h *historyReader) dropRevisionsAfterRow(i int) {
 	for h.rows[i].revision.Main == main {
 		i++
 	}
-	h.nextRev, h.rows = h.rows[i].revision.Main, h.rows[:i]
+	h.nextRev = h.rows[i].revision.Main
+	h.rows = h.rows[:i]
 }
 
 // loadPrevValues fills in the PrevKv of events, and stops after loading about maxBytes. It returns the number
@@ -268,7 +270,8 @@ func (h *historyReader) dropRevisionsAfterRow(i int) {
 // loaded in revision order, not in event order.
 func (s *Store) loadPrevValues(slots []eventWithKV, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
 	f := rowFetcherPool.Get().(*rowFetcher)
-	f.rowCopier, f.bytesPerLoadStep = new(chunkedByteCopier), min(maxBytes, fetchBatchBytes)
+	f.rowCopier = new(chunkedByteCopier)
+	f.bytesPerLoadStep = min(maxBytes, fetchBatchBytes)
 	defer f.release()
 	s.mu.RLock()
 	defer s.pinReader().unpin()

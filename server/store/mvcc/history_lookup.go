@@ -108,10 +108,12 @@ type indexChangeLookup struct {
 // how long the caller holds Store.mu, it stops once the number of visited keys plus collected changes reaches
 // maxKeysPerLock.
 func (l *indexChangeLookup) collectChunkChanges(x *keyindex.Index, r KeyRange) (next []byte, more bool) {
-	keys, before := 0, len(l.changes)
+	keys := 0
+	before := len(l.changes)
 	x.Ascend(r.From, r.To, func(id keyindex.KeyID, _ bool) bool {
 		if keys+len(l.changes)-before >= maxKeysPerLock {
-			next, more = x.AppendKey(nil, id), true
+			next = x.AppendKey(nil, id)
+			more = true
 			return false
 		}
 		keys++

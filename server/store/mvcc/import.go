@@ -24,7 +24,8 @@ type Importer struct {
 // NewImporter returns an Importer that resumes after the rows already in the engine. The store is like one from
 // OpenShared, or from Open if m is nil.
 func NewImporter(e engine.Engine, prefix engine.KeyPrefix, m *WriterMemory) (*Importer, error) {
-	f, c := &Importer{}, CompactionState{ScheduledRev: neverCompactedRev, FinishedRev: neverCompactedRev}
+	f := &Importer{}
+	c := CompactionState{ScheduledRev: neverCompactedRev, FinishedRev: neverCompactedRev}
 	if m == nil {
 		f.store = newStore(e, prefix, c, keyindex.New(), new(WriterMemory))
 	} else {
@@ -43,7 +44,8 @@ type Row struct{ Key, Value []byte }
 // AddRows adds the next imported rows to b and to the key index. It calls leaseChanged for each key whose
 // lease changes; 0 means no lease. On error, which wraps ErrInvalidRow, nothing is added.
 func (f *Importer) AddRows(b *engine.Batch, rows []Row, leaseChanged func(key []byte, from, to int64)) error {
-	pairs, at := make([]mvccpb.KeyValue, len(rows)), make([]keyindex.Revision, len(rows))
+	pairs := make([]mvccpb.KeyValue, len(rows))
+	at := make([]keyindex.Revision, len(rows))
 	last := f.lastImportedRev
 	var key []byte
 	for i, r := range rows {

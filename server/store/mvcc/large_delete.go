@@ -63,7 +63,8 @@ func (w *Writer) shouldDeferDelete(keys int) bool {
 // beginLargeDelete deletes keys in the index and leaves their tombstones to LargeDeleteStep. ids must list
 // all keys that d covers, in key order.
 func (w *Writer) beginLargeDelete(d LargeDelete, ids []keyindex.KeyID) {
-	d.FirstTombstoneRev, d.KeyCount = w.allocRevisions(len(ids), true), len(ids)
+	d.FirstTombstoneRev = w.allocRevisions(len(ids), true)
+	d.KeyCount = len(ids)
 	w.store.mu.Lock()
 	w.store.index.BeginLargeDelete(d, ids)
 	w.store.pendingLargeDeleteCount.Add(1)
@@ -212,23 +213,29 @@ func appendDeleteIntent(dst []byte, d LargeDelete) []byte {
 func decodeDeleteIntent(at, value []byte) (d LargeDelete, err error) {
 	errCorrupt := fmt.Errorf("large delete record %x is not valid in format %d or %d: %w", at,
 		rangeDeleteIntentVersion, leaseDeleteIntentVersion, engine.ErrCorrupt)
-	if len(at) != 8+4 || len(value) < deleteIntentHeaderBytes ||
-		value[0] != rangeDeleteIntentVersion && value[0] != leaseDeleteIntentVersion {
+	if len(at) != 8+4 || len(value) < deleteIntentHeaderBytes {
+		return d, errCorrupt
+	}
+	if value[0] != rangeDeleteIntentVersion && value[0] != leaseDeleteIntentVersion {
 		return d, errCorrupt
 	}
 	d.FirstTombstoneRev = keyindex.Revision{Main: int64(binary.BigEndian.Uint64(at)), Sub: binary.BigEndian.Uint32(at[8:]), Tombstone: true}
-	keys, fromLen, rest := binary.BigEndian.Uint32(value[1:]), binary.BigEndian.Uint32(value[5:]), value[deleteIntentHeaderBytes:]
+	keys := binary.BigEndian.Uint32(value[1:])
+	fromLen := binary.BigEndian.Uint32(value[5:])
+	rest := value[deleteIntentHeaderBytes:]
 	if value[0] == leaseDeleteIntentVersion {
 		if len(rest) < 8 || binary.BigEndian.Uint64(rest) == 0 {
 			return LargeDelete{}, errCorrupt
 		}
-		d.Lease, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
+		d.Lease = int64(binary.BigEndian.Uint64(rest))
+		rest = rest[8:]
 	}
 	if d.FirstTombstoneRev.Main <= firstRevision || keys == 0 ||
 		uint64(d.FirstTombstoneRev.Sub)+uint64(keys) > keyindex.MaxSubRevision || uint64(fromLen) > uint64(len(rest)) {
 		return LargeDelete{}, errCorrupt
 	}
-	d.KeyCount, d.FromKey = int(keys), bytes.Clone(rest[:fromLen])
+	d.KeyCount = int(keys)
+	d.FromKey = bytes.Clone(rest[:fromLen])
 	if to := rest[fromLen:]; len(to) > 0 {
 		d.ToKey = bytes.Clone(to)
 	}

@@ -18,7 +18,8 @@ func (w *Writer) FindKeyWithLease(ranges iter.Seq2[[]byte, []byte], lease int64)
 	leased := w.store.index.LeaseBitmap(lease)
 	for from, to := range ranges {
 		leased.ForEachKey(from, to, func(id keyindex.KeyID) bool {
-			key, found = w.store.index.AppendKey(nil, id), true
+			key = w.store.index.AppendKey(nil, id)
+			found = true
 			return false
 		})
 		if found {
@@ -44,7 +45,8 @@ type LeaseKeys interface {
 // many keys, their tombstones may be written in the background. The current command must make no other
 // changes.
 func (w *Writer) DeleteLeaseKeys(lease int64, keys LeaseKeys, allowLarge bool) (deleted int) {
-	x, ids := w.store.index, w.leaseKeyIDs(lease, keys)
+	x := w.store.index
+	ids := w.leaseKeyIDs(lease, keys)
 	if allowLarge && w.shouldDeferDelete(len(ids)) {
 		w.beginLargeDelete(LargeDelete{
 			FromKey: x.AppendKey(nil, ids[0]), ToKey: append(x.AppendKey(nil, ids[len(ids)-1]), 0), Lease: lease,
@@ -57,7 +59,8 @@ func (w *Writer) DeleteLeaseKeys(lease int64, keys LeaseKeys, allowLarge bool) (
 
 // leaseKeyIDs returns the IDs of a lease's live keys, in key order.
 func (w *Writer) leaseKeyIDs(lease int64, keys LeaseKeys) []keyindex.KeyID {
-	x, ids := w.store.index, make([]keyindex.KeyID, 0, keys.Len())
+	x := w.store.index
+	ids := make([]keyindex.KeyID, 0, keys.Len())
 	if w.IsIndexScanFasterThanLookups(w.CountLiveKeys(nil, nil), keys.Len()) {
 		x.LeaseBitmap(lease).ForEachKey(nil, nil, func(id keyindex.KeyID) bool {
 			ids = append(ids, id)

@@ -106,10 +106,11 @@ func (v *readView) read(key, end []byte, rev int64, o RangeOptions) (RangeResult
 		return res, v.loadPendingKVs(f, &res, o)
 	}
 	to := RangeEndToUpperBound(end)
+	countsBeyondLimit := o.Limit > 0 && !o.SkipCount
 	switch {
 	case rev == v.currentRev && v.readBeforeRev.Main == 0:
 		res.Count = v.countLatestKeys(key, to)
-	case o.CountOnly || o.Limit > 0 && !o.SkipCount:
+	case o.CountOnly || countsBeyondLimit:
 		var err error
 		if res.Count, err = v.countOldKeys(key, to, rev, o); err != nil {
 			return res, err
@@ -134,9 +135,11 @@ type singleKeyResult struct {
 // readSingleKey reads a single key outside of a write batch. It must be called with Store.mu read-locked, and
 // releases it.
 func (v *readView) readSingleKey(key []byte, rev int64, o RangeOptions) (RangeResult, error) {
-	s, res := v.store, RangeResult{Rev: v.currentRev}
+	s := v.store
+	res := RangeResult{Rev: v.currentRev}
 	var at keyindex.Revision
-	id, ok := s.index.Find(key), false
+	id := s.index.Find(key)
+	ok := false
 	if id != 0 {
 		at, ok = v.visibleRevision(id, rev)
 	}
@@ -154,7 +157,8 @@ func (v *readView) readSingleKey(key []byte, rev int64, o RangeOptions) (RangeRe
 			row = bytes.Clone(row)
 		}
 		result := new(singleKeyResult)
-		result.kvs[0], res.KVs = &result.kv, result.kvs[:]
+		result.kvs[0] = &result.kv
+		res.KVs = result.kvs[:]
 		return (&pendingKV{kv: &result.kv, revision: at}).setRow(row)
 	})
 	if err == nil && o.ReserveBytes != nil {
@@ -238,7 +242,8 @@ func (w *chunkedIndexIterator) visitNextChunk(x *keyindex.Index, fn func(id keyi
 	x.Ascend(w.fromKey, w.toKey, func(id keyindex.KeyID, live bool) bool {
 		if n == maxKeysPerLock {
 			w.resumeKeyBuffer = x.AppendKey(w.resumeKeyBuffer[:0], id)
-			w.fromKey, more = w.resumeKeyBuffer, true
+			w.fromKey = w.resumeKeyBuffer
+			more = true
 			return false
 		}
 		n++
@@ -268,9 +273,13 @@ func (v *readView) collectKeyIfVisible(f *rowFetcher, id keyindex.KeyID, rev int
 		kv.ModRevision = at.Main
 	case v.stagingWriter != nil && at.Main > v.stagingWriter.batchStartRev:
 		row := v.stagingWriter.stagedKV(at)
-		kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version = row.Key, row.CreateRevision, row.ModRevision, row.Version
+		kv.Key = row.Key
+		kv.CreateRevision = row.CreateRevision
+		kv.ModRevision = row.ModRevision
+		kv.Version = row.Version
 		if !o.KeysOnly {
-			kv.Value, kv.Lease = row.Value, row.Lease
+			kv.Value = row.Value
+			kv.Lease = row.Lease
 		}
 	default:
 		f.pendingKVs = append(f.pendingKVs, pendingKV{kv: kv, revision: at, keysOnly: o.KeysOnly})

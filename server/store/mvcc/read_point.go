@@ -18,7 +18,8 @@ func (w *Writer) ReadPoint() ReadPoint {
 // revision has since been compacted, until CompactStep starts on that compaction; from then on, Range returns
 // ErrCompacted.
 func (m ReadPoint) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
-	s, rev := m.store, o.Rev
+	s := m.store
+	rev := o.Rev
 	s.mu.RLock()
 	v := readView{store: s, currentRev: s.publishedRev.Load()}
 	if rev <= 0 {

@@ -37,7 +37,8 @@ func appendRevisionPrefix(dst []byte, prefix engine.KeyPrefix, main int64) []byt
 // parseRowKey decodes an engine key.
 func parseRowKey(key []byte) (keyindex.Revision, error) {
 	tombstone := len(key) == rowKeyLen+1 && key[rowKeyLen] == tombstoneSuffix
-	if len(key) != rowKeyLen && !tombstone || key[keyspacePrefixLen+8] != mainSubRevSeparator {
+	validLength := len(key) == rowKeyLen || tombstone
+	if !validLength || key[keyspacePrefixLen+8] != mainSubRevSeparator {
 		return keyindex.Revision{}, fmt.Errorf("mvcc: malformed row key %x: %w", key, engine.ErrCorrupt)
 	}
 	main := int64(binary.BigEndian.Uint64(key[keyspacePrefixLen:]))

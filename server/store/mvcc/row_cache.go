@@ -130,7 +130,8 @@ func (c *rowCache) add(rows []cachedRow) {
 		}
 		last := &c.chunks[len(c.chunks)-1]
 		from := len(last.data)
-		last.data, last.rowRevisions = append(last.data, r.row...), append(last.rowRevisions, r.revision)
+		last.data = append(last.data, r.row...)
+		last.rowRevisions = append(last.rowRevisions, r.revision)
 		c.locations.put(r.revision, cachedRowLocation{c.firstChunkNumber + uint32(len(c.chunks)) - 1, uint32(from), uint32(len(last.data))})
 	}
 }
@@ -152,7 +153,10 @@ func (c *rowCache) evictOldestChunks() {
 		maxChunks = len(c.chunks) / 2
 	}
 	maxRows := 2*c.countStoreKeys() + rowCacheHeadroomRows
-	for n := 0; n < maxChunksPerEviction && len(c.chunks) > 0 && (len(c.chunks) > maxChunks || c.locations.rowCount > maxRows); n++ {
+	for n := 0; n < maxChunksPerEviction && len(c.chunks) > 0; n++ {
+		if withinLimits := len(c.chunks) <= maxChunks && c.locations.rowCount <= maxRows; withinLimits {
+			break
+		}
 		for _, id := range c.chunks[0].rowRevisions {
 			c.locations.remove(id)
 		}

@@ -59,7 +59,8 @@ func (z RowSizes) ForEach(view engine.Reader, pause func() error, fn func(key []
 	}
 	var key []byte
 	for i, r := range rows {
-		at, n := keyindex.Revision{Main: r.main, Sub: r.sub, Tombstone: r.bytes == tombstoneRowBytes}, int(r.bytes)
+		at := keyindex.Revision{Main: r.main, Sub: r.sub, Tombstone: r.bytes == tombstoneRowBytes}
+		n := int(r.bytes)
 		key = appendRowKey(key[:0], z.store.prefix, at)
 		if at.Tombstone { // an imported tombstone may hold more than its key
 			row, _, err := view.Get(engine.RevisionsSpace, key)

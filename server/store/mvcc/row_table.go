@@ -86,7 +86,8 @@ func (t *rowLocationTable) remove(id rowRevision) {
 		return
 	}
 	if t.rowCount--; t.rowCount == 0 {
-		t.slots, t.hashShiftBits = nil, 0
+		t.slots = nil
+		t.hashShiftBits = 0
 		return
 	}
 	mask := len(t.slots) - 1

@@ -208,7 +208,10 @@ func decodeKeyAndRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, e
 	if err != nil {
 		return keyindex.Revision{}, err
 	}
-	kv.Key, kv.CreateRevision, kv.Version, kv.Lease = nil, 0, 0, 0
+	kv.Key = nil
+	kv.CreateRevision = 0
+	kv.Version = 0
+	kv.Lease = 0
 	if err := DecodeRow(row, kv); err != nil {
 		return keyindex.Revision{}, fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
 	}

@@ -113,11 +113,16 @@ func (s *Store) startPhysicalCompaction(offload func(*BackgroundScan)) {
 	s.activeCompaction = w
 	// A compaction that resumes after a restart may have removed rows already, so its hash would be wrong.
 	resumed := s.finishedCompactRev.Load() < s.compactRevAtOpen
-	if !resumed && (s.hashesCompactions || s.RowBytes() <= maxAlwaysHashedBytes) {
+	if !resumed && s.wantsCompactionHash() {
 		w.hasher = &kvHasher{store: s, compactRev: s.finishedCompactRev.Load()}
 		w.hasher.startAtRevision(w.compactRev)
 		w.hashScan = NewBackgroundScan(w.hashStep, offload)
 	}
+}
+
+// wantsCompactionHash reports whether compaction hashes are enabled, or the store is small enough to hash anyway.
+func (s *Store) wantsCompactionHash() bool {
+	return s.hashesCompactions || s.RowBytes() <= maxAlwaysHashedBytes
 }
 
 // hashStep abandons the hash at a corrupt block, which the engine has reported. The compaction itself reads no rows.
@@ -145,7 +150,8 @@ func (s *Store) pollCompactionHash(maxRows int) (done bool, err error) {
 		s.hashes.beforeCompaction.add(w.hasher.result())
 		s.mu.Unlock()
 	}
-	w.hasher, w.hashScan = nil, nil
+	w.hasher = nil
+	w.hashScan = nil
 	return true, nil
 }
 
@@ -154,7 +160,8 @@ func (s *Store) pollCompactionHash(maxRows int) (done bool, err error) {
 func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (sizeBytes int64, more bool) {
 	w := s.activeCompaction
 	w.indexRemovals = w.indexRemovals[:0]
-	rows, visits := maxRows, maxRows*maxKeyVisitsPerRemovedRow
+	rows := maxRows
+	visits := maxRows * maxKeyVisitsPerRemovedRow
 	s.index.Ascend(w.resumeKey, nil, func(id keyindex.KeyID, _ bool) bool {
 		n := s.index.CountCompactableRevisions(id, w.compactRev)
 		to := min(n, w.resumeKeyRemovedRows+rows)

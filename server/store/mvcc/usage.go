@@ -76,12 +76,14 @@ func (s *Store) readUsage(id keyindex.KeyID, k *KeyUsage) int {
 		case i+1 < count:
 			row.ObsoleteAt = s.index.NthRevision(id, i+1).Main
 		case s.index.IsLive(id):
-			k.Keys, k.LiveBytes = 1, row.Bytes
+			k.Keys = 1
+			k.LiveBytes = row.Bytes
 			continue
 		default: // a large delete has yet to write the tombstone
 			row.ObsoleteAt = s.Rev()
 		}
-		k.History, k.HistoryBytes = append(k.History, row), k.HistoryBytes+row.Bytes
+		k.History = append(k.History, row)
+		k.HistoryBytes += row.Bytes
 	}
 	return max(count, 1)
 }

@@ -30,7 +30,8 @@ func (s *Store) ReportUsage(ranges []KeyRange, keyLimit int, pause func() error)
 		return UsageReport{}, err
 	}
 	tree := usage.NewBuilder(totalBytes, totalBytes) // only bytes matter
-	largest, rewritten := usage.NewRanking(keyLimit), usage.NewRanking(keyLimit)
+	largest := usage.NewRanking(keyLimit)
+	rewritten := usage.NewRanking(keyLimit)
 	if err := scan(func(k *KeyUsage) {
 		revisions := k.Keys + int64(len(k.History))
 		tree.Add(k.Key, k.Totals)

@@ -89,7 +89,9 @@ type pendingPrevKV struct {
 }
 
 func (w *Writer) init(s *Store, m *WriterMemory) {
-	w.store, w.buffers, w.prevKVFetcher = s, m, m.newPrevKVFetcher()
+	w.store = s
+	w.buffers = m
+	w.prevKVFetcher = m.newPrevKVFetcher()
 }
 
 // newPrevKVFetcher returns a rowFetcher for loading previous values.
@@ -100,13 +102,21 @@ func (m *WriterMemory) newPrevKVFetcher() rowFetcher {
 // BeginBatch starts a batch. The previous batch must have been published.
 func (s *Store) BeginBatch(b *engine.Batch) *Writer {
 	w := &s.writer
-	w.batch, w.batchOpen = b, true
+	w.batch = b
+	w.batchOpen = true
 	if n := len(w.buffers.reusableRowSlices); n > 0 && w.stagedRows == nil {
-		w.stagedRows, w.buffers.reusableRowSlices = w.buffers.reusableRowSlices[n-1], w.buffers.reusableRowSlices[:n-1]
+		w.stagedRows = w.buffers.reusableRowSlices[n-1]
+		w.buffers.reusableRowSlices = w.buffers.reusableRowSlices[:n-1]
 	}
-	w.batchStartRev, w.rev, w.compactRev = s.publishedRev.Load(), s.publishedRev.Load(), s.compactRev.Load()
-	w.nextSubRev, w.events, w.needsPrevKV, w.stagedBytes = 0, nil, PrevKVForAllKeys, 0
-	w.stagedTombstoneCount, w.maxTombstones = 0, 0
+	w.batchStartRev = s.publishedRev.Load()
+	w.rev = s.publishedRev.Load()
+	w.compactRev = s.compactRev.Load()
+	w.nextSubRev = 0
+	w.events = nil
+	w.needsPrevKV = PrevKVForAllKeys
+	w.stagedBytes = 0
+	w.stagedTombstoneCount = 0
+	w.maxTombstones = 0
 	w.prevKVFetcher.reset()
 	return w
 }
@@ -117,7 +127,8 @@ func (w *Writer) SetPrevKVFilter(needed func(key []byte) bool) { w.needsPrevKV =
 
 // BeginCommand starts a command.
 func (w *Writer) BeginCommand() {
-	w.nextSubRev, w.largeDeletes = 0, nil
+	w.nextSubRev = 0
+	w.largeDeletes = nil
 	w.events = w.buffers.eventBuffer[:0:cap(w.buffers.eventBuffer)]
 	w.pendingPrevKVs = w.pendingPrevKVs[:0]
 }
@@ -138,11 +149,15 @@ func (w *Writer) Prefetch(keys [][]byte) { w.store.index.Prefetch(keys) }
 func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
 	at := w.allocRevisions(1, false)
 	slot := w.buffers.eventAllocator.allocate()
-	slot.kv.Key, slot.kv.Value, slot.kv.Lease = key, value, lease
+	slot.kv.Key = key
+	slot.kv.Value = value
+	slot.kv.Lease = lease
 	w.store.mu.Lock()
 	tombstone, wasPending := w.store.index.AddTombstoneIfPending(key)
 	c := w.store.index.Put(key, at, lease)
-	slot.kv.CreateRevision, slot.kv.ModRevision, slot.kv.Version = c.CreateRev, at.Main, c.Version
+	slot.kv.CreateRevision = c.CreateRev
+	slot.kv.ModRevision = at.Main
+	slot.kv.Version = c.Version
 	at.RowBytes = uint32(encodedRowLen(&slot.kv))
 	w.store.index.SetNewestRowBytes(c.ID, at.RowBytes)
 	w.store.mu.Unlock()
@@ -259,9 +274,12 @@ func (w *Writer) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 // range has any key. It reads only the key index, so fn receives the revisions, version and lease, but no Key
 // or Value. fn must not retain its argument.
 func (w *Writer) ForEachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found bool) {
-	x, kv := w.store.index, &w.buffers.scratchKV
+	x := w.store.index
+	kv := &w.buffers.scratchKV
 	visit := func(id keyindex.KeyID) bool {
-		kv.ModRevision, kv.Lease, found = x.NewestRevision(id).Main, x.Lease(id), true
+		kv.ModRevision = x.NewestRevision(id).Main
+		kv.Lease = x.Lease(id)
+		found = true
 		kv.CreateRevision, kv.Version = x.CreateRevAndVersion(id)
 		return fn(kv)
 	}
@@ -277,7 +295,7 @@ func (w *Writer) ForEachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (fo
 func (w *Writer) stagedKV(at keyindex.Revision) *mvccpb.KeyValue {
 	i := sort.Search(len(w.stagedRows), func(i int) bool {
 		r := &w.stagedRows[i].revision
-		return r.Main > at.Main || r.Main == at.Main && r.Sub >= at.Sub
+		return !r.Before(at)
 	})
 	return w.stagedRows[i].kv
 }
@@ -391,8 +409,12 @@ func (w *Writer) releaseMemory() {
 	if len(w.buffers.reusableRowSlices) < maxReusableRowSlices && cap(w.stagedRows) <= maxReusedSliceCap {
 		w.buffers.reusableRowSlices = append(w.buffers.reusableRowSlices, w.stagedRows[:0])
 	}
-	w.stagedRows, w.events, w.largeDeletes, w.batch = nil, nil, nil, nil
+	w.stagedRows = nil
+	w.events = nil
+	w.largeDeletes = nil
+	w.batch = nil
 	if w.store.sharesEngine {
-		w.pendingPrevKVs, w.prevKVFetcher = nil, w.buffers.newPrevKVFetcher()
+		w.pendingPrevKVs = nil
+		w.prevKVFetcher = w.buffers.newPrevKVFetcher()
 	}
 }

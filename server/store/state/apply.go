@@ -82,7 +82,8 @@ func (m *Machine) checkEntries(entries []Entry) error {
 // that discards a replica's rows, which the next one expects to be gone.
 func countBatchableEntries(entries []Entry) int {
 	for i := range entries {
-		begins, ends := false, false
+		begins := false
+		ends := false
 		for j := range entries[i].Commands {
 			kind := entries[i].Commands[j].Kind
 			begins = begins || kind.hasAny(startsBatch)
@@ -167,7 +168,8 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 			return ApplyResult{}, fmt.Errorf("entry %d: %w", e.Index, err)
 		}
 		out.EntryResults[i] = r
-		next.appliedIndex, next.appliedTerm = e.Index, e.Term
+		next.appliedIndex = e.Index
+		next.appliedTerm = e.Term
 		if a.engineBatch.SizeBytes() > maxBatchBytes || a.engineBatch.Len() > maxBatchOps ||
 			a.responseReadTracker.remainingBudgetBytes <= 0 {
 			out.EntryResults = out.EntryResults[:i+1]
@@ -197,10 +199,15 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 	m.publishCatalog(&m.batchState)
 	next.cluster = a.cluster
 	m.published.Store(next)
-	out.DefaultKeyspaceEvents, out.DefaultKeyspaceRev, out.DeletedKeyspaces =
-		a.events, a.currentRev, slices.Concat(a.deletedKeyspaces, a.softDeletedKeyspaces)
+	out.DefaultKeyspaceEvents = a.events
+	out.DefaultKeyspaceRev = a.currentRev
+	out.DeletedKeyspaces = slices.Concat(a.deletedKeyspaces, a.softDeletedKeyspaces)
 	// Clear the slices, so that the keyspaces in them can be garbage collected before the next batch.
-	a.keyspaceAppliers, a.createdKeyspaces, a.deletedKeyspaces, a.softDeletedKeyspaces, a.purgedKeyspaces = nil, nil, nil, nil, nil
+	a.keyspaceAppliers = nil
+	a.createdKeyspaces = nil
+	a.deletedKeyspaces = nil
+	a.softDeletedKeyspaces = nil
+	a.purgedKeyspaces = nil
 	return out, nil
 }
 
@@ -308,8 +315,10 @@ func (a *applier) applierFor(k *Keyspace) *applier {
 
 func (a *applier) applyEntry(e Entry) (EntryResult, error) {
 	var r EntryResult
-	a.entryIndex, a.entryTerm, a.importedKeyspaceIDs, a.responseReadTracker.noClientWaiting =
-		e.Index, e.Term, a.importedKeyspaceIDs[:0], e.NoClientWaiting
+	a.entryIndex = e.Index
+	a.entryTerm = e.Term
+	a.importedKeyspaceIDs = a.importedKeyspaceIDs[:0]
+	a.responseReadTracker.noClientWaiting = e.NoClientWaiting
 	if e.MemberChange != nil {
 		r.MemberChangeResult = a.applyMemberChange(*e.MemberChange)
 	}

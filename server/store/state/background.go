@@ -119,7 +119,8 @@ func (m *Machine) runNextKeyspaceBackgroundStep(maxRows int, offload func(*Backg
 // queueBackgroundWork adds a keyspace to backgroundWorkQueue, unless it is already there.
 func (m *Machine) queueBackgroundWork(k *Keyspace) {
 	if !k.inBackgroundQueue {
-		k.inBackgroundQueue, k.rowsWrittenAtLastTurn = true, k.KV().RowsWritten()
+		k.inBackgroundQueue = true
+		k.rowsWrittenAtLastTurn = k.KV().RowsWritten()
 		m.backgroundWorkQueue = append(m.backgroundWorkQueue, k)
 	}
 }
@@ -153,7 +154,8 @@ func (m *Machine) purgeStep(maxRows int, offload func(*BackgroundScan)) error {
 	}
 	if p.engineSpace == engine.SpaceCount {
 		b.Delete(engine.MetaSpace, rowKey(m.keyPrefix, pendingPurgeRowPrefix, uint64(m.keyspaceIDsToPurge[0])))
-		m.keyspaceIDsToPurge, m.purgeProgress = m.keyspaceIDsToPurge[1:], keyspacePurgeProgress{}
+		m.keyspaceIDsToPurge = m.keyspaceIDsToPurge[1:]
+		m.purgeProgress = keyspacePurgeProgress{}
 	}
 	if len(m.keyspaceIDsToPurge) > 0 {
 		m.startPurgeScan(offload) // start finding the rows for the next purge step while this batch is written
@@ -172,7 +174,9 @@ func (m *Machine) IsPurgingKeyspaces() bool { return m.hasKeyspacesToPurge.Load(
 // The scan is passed to offload because an on-disk engine reads the values too, which can take long on a slow
 // volume.
 func (m *Machine) startPurgeScan(offload func(*BackgroundScan)) {
-	p, b, prefix := &m.purgeProgress, engine.NewBatch(), keyspaceRowPrefix(m.group, m.keyspaceIDsToPurge[0]).NewKey()
+	p := &m.purgeProgress
+	b := engine.NewBatch()
+	prefix := keyspaceRowPrefix(m.group, m.keyspaceIDsToPurge[0]).NewKey()
 	p.deleteBatch = b
 	p.rowScan = mvcc.NewBackgroundScan(func(maxRows int) (done bool, err error) {
 		from := p.resumeKey

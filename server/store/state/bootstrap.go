@@ -21,7 +21,9 @@ func BootstrapEngine(e engine.Engine, g GroupID, rev int64, clusterID uint64, me
 }
 
 func writeInitialState(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Member) (*cluster, error) {
-	c, b, prefix := &cluster{id: clusterID}, engine.NewBatch(), g.Prefix()
+	c := &cluster{id: clusterID}
+	b := engine.NewBatch()
+	prefix := g.Prefix()
 	putClusterID(b, prefix, clusterID)
 	for _, member := range members {
 		if _, found := c.findMemberIndex(member.ID); found {
@@ -122,7 +124,8 @@ func putRestoredKeyspaces(b *engine.Batch, g GroupID, all []RestoredKeyspace) (l
 		if k.ID <= last || k.ID >= KeyspaceID(engine.UnreplicatedRowsPrefix) || names[k.Name] {
 			return 0, fmt.Errorf("restore keyspace %q with ID %d: %w", k.Name, k.ID, ErrKeyspaceExists)
 		}
-		last, names[k.Name] = k.ID, true
+		last = k.ID
+		names[k.Name] = true
 		putKeyspaceInfo(b, g.Prefix(), &k.KeyspaceInfo)
 		putAppliedIndex(b, keyspaceRowPrefix(g, k.ID), BootstrapEntry.Index, BootstrapEntry.Term, k.Rev)
 	}

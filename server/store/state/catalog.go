@@ -134,7 +134,8 @@ func appendKeyspaceInfo(b []byte, i *KeyspaceInfo) []byte {
 func (d *decoder) readKeyspaceInfo(i *KeyspaceInfo) {
 	flags := d.readByte()
 	i.Importing = flags&keyspaceFlagImporting != 0
-	i.Name, i.Settings = string(d.readBytes()), d.readKeyspaceSettings()
+	i.Name = string(d.readBytes())
+	i.Settings = d.readKeyspaceSettings()
 	if flags&keyspaceFlagHasGroup != 0 {
 		i.Group = GroupID(d.readUint32())
 	}
@@ -142,7 +143,8 @@ func (d *decoder) readKeyspaceInfo(i *KeyspaceInfo) {
 		i.ReplacesID = KeyspaceID(d.readUint32())
 	}
 	if flags&keyspaceFlagHasOriginalID != 0 {
-		i.OriginalID, i.RaftTermOffset = KeyspaceID(d.readUint32()), d.readUint64()
+		i.OriginalID = KeyspaceID(d.readUint32())
+		i.RaftTermOffset = d.readUint64()
 	}
 	if flags&keyspaceFlagFrozen != 0 {
 		i.FrozenForTargetID = KeyspaceID(d.readUint32())
@@ -334,7 +336,11 @@ const MaxKeyspaceNameLen = 63
 func CheckKeyspaceName(name string) error {
 	valid := name != "" && len(name) <= MaxKeyspaceNameLen && name[0] != '-' && name[len(name)-1] != '-'
 	for _, c := range []byte(name) {
-		valid = valid && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
+		isLetter := c >= 'a' && c <= 'z'
+		isDigit := c >= '0' && c <= '9'
+		if !isLetter && !isDigit && c != '-' {
+			valid = false
+		}
 	}
 	if !valid {
 		return fmt.Errorf("%w: %q: use up to %d lowercase letters, digits and hyphens, and do not start or end with a hyphen",

@@ -55,7 +55,8 @@ func (c *cluster) confState() ConfState {
 // etcd.
 func (c *cluster) checkMemberChange(ch MemberChange) error {
 	id := ch.Member.ID
-	if id == 0 && (ch.Kind == AddVoter || ch.Kind == AddLearner) {
+	isAddition := ch.Kind == AddVoter || ch.Kind == AddLearner
+	if id == 0 && isAddition {
 		return fmt.Errorf("cannot add a member with ID 0: %w", ErrMalformedCommand)
 	}
 	if c.isMemberRemoved(id) {

@@ -50,7 +50,8 @@ func (a *applier) applyMemberPublish(body []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	member.Name, member.ClientURLs = r.Name, slices.Clone(r.ClientURLs)
+	member.Name = r.Name
+	member.ClientURLs = slices.Clone(r.ClientURLs)
 	a.setMember(member)
 	return a.newMemberUpdateResponse(), nil
 }

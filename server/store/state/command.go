@@ -255,7 +255,8 @@ func EncodeCommands(origin ProposerID, firstSeq uint64, cmds []Command) []byte {
 // Errors wrap ErrInvalidEncoding.
 func DecodeCommands(data []byte) (origin ProposerID, firstSeq uint64, cmds []Command, err error) {
 	d := decoder{remaining: data}
-	withKeyspaces, hasNonDefault := d.readCommandsVersion(), false
+	withKeyspaces := d.readCommandsVersion()
+	hasNonDefault := false
 	origin = ProposerID{MemberID: d.readUint64(), ProcessIncarnation: d.readUint64()}
 	firstSeq = d.readUvarint()
 	n := d.readListLen(4) // each encoded command takes at least four bytes

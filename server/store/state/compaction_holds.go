@@ -66,7 +66,11 @@ func (s *compactionHolds) addResponseHold(from int64) *responseCompactionHold {
 // expireResponseHolds stops delaying compactions for responses that have timed out or have started reading.
 // It goes from oldest to newest, and stops at the first response that is still pending.
 func (s *compactionHolds) expireResponseHolds(now time.Time) {
-	for len(s.responseHolds) > 0 && (s.responseHolds[0].readStarted.Load() || !now.Before(s.responseHolds[0].expiresAt)) {
+	for len(s.responseHolds) > 0 {
+		isPending := !s.responseHolds[0].readStarted.Load() && now.Before(s.responseHolds[0].expiresAt)
+		if isPending {
+			break
+		}
 		s.responseHolds = s.responseHolds[1:]
 	}
 }
@@ -130,7 +134,9 @@ func (k *Keyspace) ReleaseReaderHolds() bool {
 	s := &k.compactionHolds
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before, to, now := len(s.readerHolds), k.KV().CompactRev(), time.Now()
+	before := len(s.readerHolds)
+	to := k.KV().CompactRev()
+	now := time.Now()
 	s.readerHolds = slices.DeleteFunc(s.readerHolds, func(o readerCompactionHold) bool { return o.fromRev < to && now.Before(o.expiresAt) })
 	return len(s.readerHolds) < before
 }
@@ -142,7 +148,8 @@ func (k *Keyspace) isCompactionDelayed() bool {
 	if to <= k.KV().OldestRetainedRev() {
 		return false
 	}
-	s, now := &k.compactionHolds, time.Now()
+	s := &k.compactionHolds
+	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Check the compaction holds before activeReadCount. CompleteResponse increments the count before

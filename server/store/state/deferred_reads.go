@@ -190,6 +190,8 @@ func setResponseKVs(into proto.Message, pairs *pb.RangeResponse) {
 	case *pb.DeleteRangeResponse:
 		r.PrevKvs = pairs.Kvs
 	case *pb.RangeResponse:
-		r.Kvs, r.More, r.Count = pairs.Kvs, pairs.More, pairs.Count
+		r.Kvs = pairs.Kvs
+		r.More = pairs.More
+		r.Count = pairs.Count
 	}
 }

@@ -83,7 +83,8 @@ func (d *decoder) readUvarint() uint64 {
 		return 0
 	}
 	v, n := binary.Uvarint(d.remaining)
-	if n <= 0 || (n > 1 && d.remaining[n-1] == 0) {
+	isOverlong := n > 1 && d.remaining[n-1] == 0
+	if n <= 0 || isOverlong {
 		d.setError("invalid uvarint")
 		return 0
 	}

@@ -37,7 +37,8 @@ func (m *Machine) KeyspacesUndeletedInGroup(other *Machine) (missed []*Keyspace)
 	}
 	for _, k := range m.SoftDeletedKeyspaces() {
 		again := other.softDeletedByID[k.id]
-		if other.keyspacesByID[k.id] != nil || again != nil && again.Info().DeletedAtUnixMillis > k.Info().DeletedAtUnixMillis {
+		deletedAgain := again != nil && again.Info().DeletedAtUnixMillis > k.Info().DeletedAtUnixMillis
+		if other.keyspacesByID[k.id] != nil || deletedAgain {
 			missed = append(missed, k)
 		}
 	}
@@ -148,7 +149,8 @@ func (m *Machine) applyWithoutRaft(commands []Command) error {
 // the data.
 func (m *Machine) commandsForMissedImports(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
-		i, targetGroup := k.Info(), m.machineHostingKeyspace(k, others)
+		i := k.Info()
+		targetGroup := m.machineHostingKeyspace(k, others)
 		if targetGroup == nil || targetGroup.KeyspaceByID(k.id) == nil || targetGroup.KeyspaceByID(k.id).Stage().IsFilling() {
 			continue
 		}
@@ -157,7 +159,8 @@ func (m *Machine) commandsForMissedImports(others []*Machine) (commands []Comman
 			commands = append(commands, NewFinishImportCommand(k.id))
 		case source != nil && source != k: // k is the target of a move or a restore
 			sourceGroup := m.machineHostingKeyspace(source, others)
-			if sourceGroup == nil || sourceGroup == m && targetGroup == m {
+			bothInThisGroup := sourceGroup == m && targetGroup == m
+			if sourceGroup == nil || bothInThisGroup {
 				continue
 			}
 			if sourceGroup.wasMoveAborted(source.id, targetGroup.KeyspaceByID(k.id)) {
@@ -221,8 +224,15 @@ func (m *Machine) commandsForMissedDeletions(others []*Machine) (commands []Comm
 	at, _ := m.AppliedIndexAndTerm()
 	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeletedKeyspaces()) {
 		o := m.machineHostingKeyspace(k, others)
-		if o == nil || o == m || o.keyspacesByID[k.id] != nil || o.softDeletedByID[k.id] != nil ||
-			o.MinPlacementIndex() <= at && !slices.Contains(o.keyspaceIDsToPurge, k.id) {
+		if o == nil || o == m {
+			continue
+		}
+		isStored := o.keyspacesByID[k.id] != nil || o.softDeletedByID[k.id] != nil
+		if isStored {
+			continue
+		}
+		sawNewerCatalog := o.MinPlacementIndex() > at
+		if !sawNewerCatalog && !slices.Contains(o.keyspaceIDsToPurge, k.id) {
 			continue
 		}
 		switch i := k.Info(); {

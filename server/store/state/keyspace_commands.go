@@ -85,7 +85,11 @@ func (a *applier) createKeyspace(d *decoder) error {
 	if a.machine.LastRevOfDeletedKeyspace(i.Name) != 0 && !i.Importing {
 		return ErrNameUsedByDeletedKeyspace
 	}
-	i.ReplacesID, i.OriginalID, i.RaftTermOffset, i.FrozenForTargetID, i.DeletedAtUnixMillis = 0, 0, 0, 0, 0
+	i.ReplacesID = 0
+	i.OriginalID = 0
+	i.RaftTermOffset = 0
+	i.FrozenForTargetID = 0
+	i.DeletedAtUnixMillis = 0
 	return a.addKeyspace(i)
 }
 
@@ -99,7 +103,8 @@ func (a *applier) addKeyspace(i *KeyspaceInfo) error {
 	if err != nil {
 		return fmt.Errorf("open keyspace %q: %w", i.Name, err)
 	}
-	m.lastKeyspaceID, m.keyspacesByID[i.ID] = i.ID, k
+	m.lastKeyspaceID = i.ID
+	m.keyspacesByID[i.ID] = k
 	putLastKeyspaceID(a.engineBatch, a.keyPrefix, i.ID)
 	putKeyspaceInfo(a.engineBatch, a.keyPrefix, i)
 	a.createdKeyspaces = append(a.createdKeyspaces, k)

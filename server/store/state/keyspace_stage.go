@@ -129,8 +129,9 @@ func (k *Keyspace) IsFirstLoad() bool {
 	case Forwarding:
 		if r.Phase == PhaseStarting && r.Cancelable {
 			keys, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true})
+			isEmpty := err == nil && keys.Count == 0
 			// Any other error must fail a backup instead of leaving the keyspace out.
-			return errors.Is(err, mvcc.ErrRetired) || err == nil && keys.Count == 0
+			return errors.Is(err, mvcc.ErrRetired) || isEmpty
 		}
 	case Absent, Fenced, Paused, Writable:
 	}
@@ -139,7 +140,8 @@ func (k *Keyspace) IsFirstLoad() bool {
 
 // Availability returns the keyspace's availability in its Raft group.
 func (k *Keyspace) Availability() Availability {
-	stage, r := k.Stage(), k.Replication()
+	stage := k.Stage()
+	r := k.Replication()
 	switch {
 	case !k.IsServable() || k.IsDeleted() || stage == StageSoftDeleted:
 		return Absent

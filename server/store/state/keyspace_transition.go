@@ -50,7 +50,8 @@ type keyspaceChange struct {
 // transition returns the catalog entry that results from a change, or the error with which the command fails. No
 // other function changes the stage of an existing entry.
 func (i KeyspaceInfo) transition(c keyspaceChange) (*KeyspaceInfo, error) {
-	stage, storedHere := i.Stage(), i.Group == 0
+	stage := i.Stage()
+	storedHere := i.Group == 0
 	if !slices.Contains(stagesBefore[c.event], stage) {
 		if c.event == eventFinishImport {
 			return nil, ErrKeyspaceExists
@@ -69,7 +70,8 @@ func (i KeyspaceInfo) transition(c keyspaceChange) (*KeyspaceInfo, error) {
 		if stage == StageCopyFilling && storedHere {
 			return nil, ErrKeyspaceNotFound
 		}
-		i.Importing, i.ReplacesID = false, 0
+		i.Importing = false
+		i.ReplacesID = 0
 	case eventFreeze, eventUnfreeze:
 		if !storedHere {
 			return nil, ErrKeyspaceNotFound
@@ -83,7 +85,8 @@ func (i KeyspaceInfo) transition(c keyspaceChange) (*KeyspaceInfo, error) {
 	case eventSupersede:
 		i.ReplacesID = i.ID
 	case eventSoftDelete, eventRestartRetention:
-		i.DeletedAtUnixMillis, i.FrozenForTargetID = max(i.DeletedAtUnixMillis, c.deletedAtUnixMillis, 1), 0
+		i.DeletedAtUnixMillis = max(i.DeletedAtUnixMillis, c.deletedAtUnixMillis, 1)
+		i.FrozenForTargetID = 0
 	case eventUndelete:
 		i.DeletedAtUnixMillis = 0
 	}

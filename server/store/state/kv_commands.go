@@ -121,7 +121,8 @@ func (c *writeTxn) currentKeyValue(key []byte) (*mvccpb.KeyValue, error) {
 // put executes a put that checkPut accepted.
 func (c *writeTxn) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 	resp := c.newPutResponse()
-	value, leaseID := r.Value, r.Lease
+	value := r.Value
+	leaseID := r.Lease
 	if r.IgnoreValue || r.IgnoreLease {
 		prev, err := c.currentKeyValue(r.Key)
 		if err != nil {

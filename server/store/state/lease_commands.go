@@ -94,7 +94,8 @@ func (a *applier) leaseKeysToAuthorize(id int64) [][]byte {
 	}
 	var denied [][]byte
 	if key, found := a.findUnwritableLeaseKey(l); found {
-		c.unwritableKey, denied = string(key), [][]byte{key}
+		c.unwritableKey = string(key)
+		denied = [][]byte{key}
 	}
 	callers = slices.DeleteFunc(callers, func(o leasePermissionCheck) bool {
 		return o.callerAtAuthRevision == c.callerAtAuthRevision || o.authRevision != c.authRevision
@@ -112,7 +113,8 @@ func (a *applier) leaseKeysToAuthorize(id int64) [][]byte {
 // findUnwritableLeaseKey returns a key of the lease that the caller may not write. It scans either the lease's keys or
 // the ranges that the caller may not write, whichever is faster.
 func (a *applier) findUnwritableLeaseKey(id lease.ID) (key []byte, found bool) {
-	denied, deniedCount := a.authState.UnwritableRanges(a.callerIdentity), int64(0)
+	denied := a.authState.UnwritableRanges(a.callerIdentity)
+	deniedCount := int64(0)
 	for from, to := range denied {
 		deniedCount += a.kvWriter.CountLiveKeys(from, to)
 	}

@@ -117,7 +117,8 @@ func Open(o Options) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.IndexCheckpoint, o.OnCheckpointLoad = nil, nil
+	o.IndexCheckpoint = nil
+	o.OnCheckpointLoad = nil
 	if o.ReadBudgetBytes <= 0 {
 		o.ReadBudgetBytes = defaultReadBudgetBytes
 	}
@@ -143,11 +144,15 @@ func Open(o Options) (*Machine, error) {
 
 // openCatalog opens the non-default keyspaces.
 func (m *Machine) openCatalog(rows *catalogRows) error {
-	m.keyspacesByID, m.importersByKeyspace, m.catalog.keyspacesByName =
-		map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*keyspaceImporter{}, map[string]*Keyspace{}
-	m.catalog.keyspacesByID, m.catalog.keyspacesByOriginalID = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*Keyspace{}
+	m.keyspacesByID = map[KeyspaceID]*Keyspace{}
+	m.importersByKeyspace = map[KeyspaceID]*keyspaceImporter{}
+	m.catalog.keyspacesByName = map[string]*Keyspace{}
+	m.catalog.keyspacesByID = map[KeyspaceID]*Keyspace{}
+	m.catalog.keyspacesByOriginalID = map[KeyspaceID]*Keyspace{}
 	m.softDeletedByID = map[KeyspaceID]*Keyspace{}
-	m.lastKeyspaceID, m.keyspaceIDsToPurge, m.catalog.deletedByName = rows.lastKeyspaceID, rows.keyspaceIDsToPurge, rows.deletedByName
+	m.lastKeyspaceID = rows.lastKeyspaceID
+	m.keyspaceIDsToPurge = rows.keyspaceIDsToPurge
+	m.catalog.deletedByName = rows.deletedByName
 	for _, f := range rows.deletedByName {
 		m.catalog.lastDeletionIndex = max(m.catalog.lastDeletionIndex, f.deletionRaftIndex)
 	}

@@ -112,7 +112,8 @@ func DecodeMemberChange(data []byte) (MemberChange, error) {
 		d.expectVersion(memberChangeFormatVersion)
 	}
 	c := MemberChange{Kind: MemberChangeKind(d.readByte())}
-	if d.err == nil && (c.Kind < AddVoter || c.Kind > RemoveMember) {
+	isKnownKind := c.Kind >= AddVoter && c.Kind <= RemoveMember
+	if d.err == nil && !isKnownKind {
 		d.setError("unknown kind %d", uint8(c.Kind))
 	}
 	c.Member = d.readMember()

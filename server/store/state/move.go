@@ -103,7 +103,8 @@ func (k *Keyspace) HasKeyStore() bool { return k.KV() != nil }
 
 func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	source, to := a.machine.keyspacesByID[KeyspaceID(d.readUint32())], GroupID(d.readUint32())
+	source := a.machine.keyspacesByID[KeyspaceID(d.readUint32())]
+	to := GroupID(d.readUint32())
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
@@ -157,7 +158,8 @@ func (a *applier) findReplacementKeyspace(source KeyspaceID) *Keyspace {
 
 func (a *applier) applyKeyspaceSwitch(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	k, base := a.machine.keyspacesByID[KeyspaceID(d.readUint32())], d.readUint64()
+	k := a.machine.keyspacesByID[KeyspaceID(d.readUint32())]
+	base := d.readUint64()
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
@@ -176,7 +178,9 @@ func (a *applier) applyKeyspaceSwitch(body []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	i.Settings, i.OriginalID, i.RaftTermOffset = replaced.Settings, cmp.Or(replaced.OriginalID, source.id), base
+	i.Settings = replaced.Settings
+	i.OriginalID = cmp.Or(replaced.OriginalID, source.id)
+	i.RaftTermOffset = base
 	a.setCatalogEntry(k, i)
 	a.createdKeyspaces = append(a.createdKeyspaces, k) // makes the target keyspace visible under its name when the batch is published
 	if replaced.Group != 0 {
@@ -194,7 +198,9 @@ func (a *applier) applyKeyspaceSwitch(body []byte) (proto.Message, error) {
 
 func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	k, target, on := a.machine.keyspacesByID[KeyspaceID(d.readUint32())], KeyspaceID(d.readUint32()), d.readByte() == 1
+	k := a.machine.keyspacesByID[KeyspaceID(d.readUint32())]
+	target := KeyspaceID(d.readUint32())
+	on := d.readByte() == 1
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
@@ -273,12 +279,14 @@ func (k *Keyspace) CopyMetadataRows(target KeyspaceID, chunkBytes int, put func(
 	// Mark the compaction as unfinished, so that the target keyspace runs it again. The target may have
 	// copied rows that the source has since compacted away.
 	compacted.FinishedRev = -1
-	b, p := engine.NewBatch(), importChunker{maxChunkBytes: chunkBytes, emitChunk: put}
+	b := engine.NewBatch()
+	p := importChunker{maxChunkBytes: chunkBytes, emitChunk: put}
 	compacted.WriteToBatch(b, keyspaceRowPrefix(k.group, target))
 	if p.chunk.MetadataRows, err = MetadataRowsFromBatch(b); err != nil {
 		return err
 	}
-	prefix, appliedKey := k.keyPrefix.NewKey(), string(rowKey(k.keyPrefix, appliedIndexRowName))
+	prefix := k.keyPrefix.NewKey()
+	appliedKey := string(rowKey(k.keyPrefix, appliedIndexRowName))
 	err = view.Scan(engine.MetaSpace, prefix, engine.PrefixEnd(prefix), func(key, value []byte) (bool, error) {
 		if string(key) == appliedKey || mvcc.IsCompactionStateKey(key[len(prefix):]) {
 			return true, nil
@@ -312,6 +320,7 @@ func (p *importChunker) flush() error {
 		return nil
 	}
 	err := p.emitChunk(p.chunk)
-	p.chunk, p.chunkBytes = ImportChunk{}, 0
+	p.chunk = ImportChunk{}
+	p.chunkBytes = 0
 	return err
 }

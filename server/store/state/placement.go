@@ -94,7 +94,8 @@ func (a *applier) placeKeyspace(body []byte) (proto.Message, error) {
 
 func (a *applier) removePlacement(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	at, id := d.readUint64(), KeyspaceID(d.readUint32())
+	at := d.readUint64()
+	id := KeyspaceID(d.readUint32())
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}

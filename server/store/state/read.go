@@ -58,8 +58,11 @@ func (k *Keyspace) RangeEncoded(
 	if m.NonBlockingMaxBytes > 0 && res.EncodedKVs != nil {
 		m.encodedKV = res.EncodedKVs
 	}
-	resp, m.header.Revision = &m.resp, res.Rev
-	resp.Header, resp.Count, resp.More = &m.header, res.Count, r.Limit > 0 && res.Count > r.Limit
+	resp = &m.resp
+	m.header.Revision = res.Rev
+	resp.Header = &m.header
+	resp.Count = res.Count
+	resp.More = r.Limit > 0 && res.Count > r.Limit
 	resp.ProtoReflect().SetUnknown(res.EncodedKVs)
 	return resp, res.MoreEncodedKVs, nil
 }
@@ -91,7 +94,8 @@ type latestRevisionReader struct {
 }
 
 func (c latestRevisionReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	o.ReserveBytes, o.NonBlockingMaxBytes = c.reserveBytes, c.nonBlockingMaxBytes
+	o.ReserveBytes = c.reserveBytes
+	o.NonBlockingMaxBytes = c.nonBlockingMaxBytes
 	return c.kv.Range(key, end, o)
 }
 
@@ -197,7 +201,10 @@ func (k *Keyspace) countKeysInOps(ops []*pb.RequestOp) (n int64) {
 			n += k.EstimateScannedKeys(inner)
 		}
 		r := op.GetRequestRange()
-		if r == nil || r.CountOnly && r.Revision <= 0 { // a count-only request at the latest revision visits no keys
+		if r == nil {
+			continue
+		}
+		if r.CountOnly && r.Revision <= 0 { // a count-only request at the latest revision visits no keys
 			continue
 		}
 		keys := k.countKeysInRange(r.Key, r.RangeEnd)

@@ -127,7 +127,8 @@ func readMessages[T any, M interface {
 // inReplicaSession adapts a function for a command whose body starts with the replica's current session.
 func inReplicaSession(apply func(*applier, *decoder) error) applyFunc {
 	return withDecoder(func(a *applier, d *decoder) error {
-		if r, session := a.replication, d.readUint64(); session == 0 || session != r.Session || !r.IsReplica() {
+		session := d.readUint64()
+		if r := a.replication; session == 0 || session != r.Session || !r.IsReplica() {
 			return ErrStaleReplication
 		}
 		return apply(a, d)
@@ -135,18 +136,24 @@ func inReplicaSession(apply func(*applier, *decoder) error) applyFunc {
 }
 
 func (a *applier) discardReplicaRows(d *decoder) error {
-	from, to, compactRev := int64(d.readUint64()), int64(d.readUint64()), int64(d.readUint64())
+	from := int64(d.readUint64())
+	to := int64(d.readUint64())
+	compactRev := int64(d.readUint64())
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
 	k := a.keyspace
 	k.KV().Retire(0)
-	k.replicaImporter, k.permissionChecksByLease = nil, nil
+	k.replicaImporter = nil
+	k.permissionChecksByLease = nil
 	for _, id := range a.leases.ListIDs() {
 		_, _ = a.leases.Revoke(a.engineBatch, id) // it fails only for a lease that does not exist
 	}
 	next := *a.replication
-	next.Phase, next.Cancelable, next.Promotion, next.Fences = PhaseLoading, false, nil, nil
+	next.Phase = PhaseLoading
+	next.Cancelable = false
+	next.Promotion = nil
+	next.Fences = nil
 	a.setReplication(next)
 	return k.KV().DiscardRows(a.engineBatch, from, to, compactRev)
 }
@@ -201,12 +208,14 @@ func (a *applier) finishReplicaLoad(*decoder) error {
 		_ = a.leases.AttachKey(lease.ID(id), key) // it fails only for a lease that does not exist
 	})
 	a.kvWriter.Publish()
-	k.replicaImporter, a.kvWriter = nil, kv.BeginBatch(a.engineBatch)
+	k.replicaImporter = nil
+	a.kvWriter = kv.BeginBatch(a.engineBatch)
 	k.setKeyStore(kv, a.machine.opts)
 	a.kvWriter.InvalidateCheckpoints(a.entryIndex)
 	a.announceNewHistory()
 	next := *a.replication
-	next.Phase, next.Error = PhaseFollowing, ""
+	next.Phase = PhaseFollowing
+	next.Error = ""
 	a.setReplication(next)
 	return nil
 }
@@ -218,8 +227,10 @@ func (a *applier) ensureLease(id lease.ID, ttlSeconds int64) {
 }
 
 func (a *applier) replaceAuth(d *decoder) error {
-	revision, enabled := d.readUint64(), d.readByte() == 1
-	users, roles := readMessages[authpb.User](d), readMessages[authpb.Role](d)
+	revision := d.readUint64()
+	enabled := d.readByte() == 1
+	users := readMessages[authpb.User](d)
+	roles := readMessages[authpb.Role](d)
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
@@ -227,18 +238,22 @@ func (a *applier) replaceAuth(d *decoder) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformedCommand, err)
 	}
-	if a.authState, a.keyspace.permissionChecksByLease = next, nil; !enabled {
+	a.authState = next
+	a.keyspace.permissionChecksByLease = nil
+	if !enabled {
 		a.tokens.Clear()
 	}
 	return nil
 }
 
 func (a *applier) applyReplicaChanges(d *decoder) error {
-	compactRev, leases := int64(d.readUint64()), make([]lease.Lease, d.readListLen(16))
+	compactRev := int64(d.readUint64())
+	leases := make([]lease.Lease, d.readListLen(16))
 	for i := range leases {
 		leases[i] = lease.Lease{ID: lease.ID(d.readUint64()), TTLSeconds: int64(d.readUint64())}
 	}
-	events, revoked := readMessages[mvccpb.Event](d), make([]lease.ID, d.readListLen(8))
+	events := readMessages[mvccpb.Event](d)
+	revoked := make([]lease.ID, d.readListLen(8))
 	for i := range revoked {
 		revoked[i] = lease.ID(d.readUint64())
 	}
@@ -273,7 +288,8 @@ func (a *applier) applyReplicaChanges(d *decoder) error {
 // 0 if applying them would not produce the source's rows, which means that the two histories differ.
 func (a *applier) countNextRevisionEvents(events []*mvccpb.Event) (n int) {
 	type keyVersion struct{ createRev, version int64 } // zero for a key that does not exist
-	rev, changed := a.currentRev+1, map[string]keyVersion{}
+	rev := a.currentRev + 1
+	changed := map[string]keyVersion{}
 	for ; n < len(events) && events[n].Kv.GetModRevision() == rev; n++ {
 		kv := events[n].Kv
 		v, ok := changed[string(kv.Key)]
@@ -284,7 +300,9 @@ func (a *applier) countNextRevisionEvents(events []*mvccpb.Event) (n int) {
 			})
 		}
 		switch isDelete := events[n].Type == mvccpb.Event_DELETE; {
-		case len(kv.Key) == 0 || isDelete && v.version == 0:
+		case len(kv.Key) == 0:
+			return 0
+		case isDelete && v.version == 0:
 			return 0
 		case isDelete:
 			v = keyVersion{}

@@ -203,11 +203,14 @@ func (d *decoder) readReplication() *Replication {
 
 func (a *applier) applySetReplication(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	rev, next, current := int64(d.readUint64()), d.readReplication(), a.replication
+	rev := int64(d.readUint64())
+	next := d.readReplication()
+	current := a.replication
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if next.Version != current.Version || rev != 0 && rev != a.currentRev {
+	revisionChanged := rev != 0 && rev != a.currentRev
+	if next.Version != current.Version || revisionChanged {
 		return nil, ErrStaleReplication
 	}
 	if (next.Phase == PhaseLoading) != (current.Phase == PhaseLoading) {

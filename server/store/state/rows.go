@@ -157,7 +157,8 @@ func (s *storedState) decodeRow(name, value []byte) error {
 	switch {
 	case string(name) == appliedIndexRowName:
 		id.readN(len(name))
-		s.appliedIndex, s.appliedTerm = v.readUint64(), v.readUint64()
+		s.appliedIndex = v.readUint64()
+		s.appliedTerm = v.readUint64()
 		if withRev {
 			s.rev = int64(v.readUint64())
 		}

@@ -141,7 +141,8 @@ func (d *decoder) readSettingsChange() (c SettingsChange) {
 }
 
 func (a *applier) applySettingsChange(d *decoder) error {
-	name, c := string(d.readBytes()), d.readSettingsChange()
+	name := string(d.readBytes())
+	c := d.readSettingsChange()
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
@@ -161,7 +162,8 @@ func NewSetSettingsCommand(name string, s KeyspaceSettings) Command {
 
 func (a *applier) applySettingsReplacement(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	name, s := string(d.readBytes()), d.readKeyspaceSettings()
+	name := string(d.readBytes())
+	s := d.readKeyspaceSettings()
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}

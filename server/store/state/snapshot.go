@@ -51,10 +51,12 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	if err == nil && k.id != DefaultKeyspace {
 		// Omit the member list: a tenant may download a snapshot of its keyspace, but must not learn the
 		// cluster's membership.
-		s.cluster.members, s.cluster.removedMemberIDs = nil, nil
+		s.cluster.members = nil
+		s.cluster.removedMemberIDs = nil
 		var keyspaceRows *storedState
 		if keyspaceRows, err = loadState(view, k.keyPrefix); err == nil {
-			s.alarms, s.replication = keyspaceRows.alarms, keyspaceRows.replication
+			s.alarms = keyspaceRows.alarms
+			s.replication = keyspaceRows.replication
 		}
 	}
 	if err != nil {
@@ -124,7 +126,8 @@ func (k *Keyspace) HashInSteps(pause func() error) (hash uint32, err error) {
 		return 0, err
 	}
 	table := crc32.MakeTable(crc32.Castagnoli)
-	prefix, applied := k.keyPrefix.NewKey(), rowKey(k.keyPrefix, appliedIndexRowName)
+	prefix := k.keyPrefix.NewKey()
+	applied := rowKey(k.keyPrefix, appliedIndexRowName)
 	var head []byte
 	rows := 0
 	for s := engine.Space(0); s < engine.SpaceCount; s++ {

@@ -120,7 +120,8 @@ func (c *keyspaceCatalog) setSoftDeleted(all map[KeyspaceID]*Keyspace) {
 }
 
 func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
-	rev, deletedAt := int64(d.readUint64()), int64(d.readUint64())
+	rev := int64(d.readUint64())
+	deletedAt := int64(d.readUint64())
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
@@ -142,7 +143,9 @@ func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 
 func (a *applier) softDeletePlacement(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	at, id, deletedAt := d.readUint64(), KeyspaceID(d.readUint32()), int64(d.readUint64())
+	at := d.readUint64()
+	id := KeyspaceID(d.readUint32())
+	deletedAt := int64(d.readUint64())
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
@@ -181,14 +184,16 @@ func (a *applier) markKeyspaceSoftDeleted(k *Keyspace, deletedAt int64) error {
 }
 
 func (a *applier) undeleteKeyspace(d *decoder) error {
-	id, name := KeyspaceID(d.readUint32()), string(d.readBytes())
+	id := KeyspaceID(d.readUint32())
+	name := string(d.readBytes())
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
 	if err := CheckKeyspaceName(name); err != nil {
 		return err
 	}
-	k, last := a.machine.softDeletedByID[id], a.machine.catalog.deletedByName[name]
+	k := a.machine.softDeletedByID[id]
+	last := a.machine.catalog.deletedByName[name]
 	switch {
 	case k == nil:
 		return ErrKeyspaceNotFound
@@ -260,7 +265,8 @@ func (a *applier) markKeyspaceUndeleted(k *Keyspace, name string) error {
 
 func (a *applier) purgeKeyspace(body []byte) (proto.Message, error) {
 	d := decoder{remaining: body}
-	k, deletedAt := a.machine.softDeletedByID[KeyspaceID(d.readUint32())], int64(d.readUint64())
+	k := a.machine.softDeletedByID[KeyspaceID(d.readUint32())]
+	deletedAt := int64(d.readUint64())
 	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}

@@ -33,7 +33,8 @@ func (m *Machine) RemoveOtherMembers(self uint64) (bumped bool, err error) {
 	var entries []Entry
 	add := func(e Entry) {
 		index++
-		e.Index, e.Term = index, term
+		e.Index = index
+		e.Term = term
 		entries = append(entries, e)
 	}
 	if m.IsLearner(self) {
@@ -69,7 +70,8 @@ func (m *Machine) RemoveOtherMembers(self uint64) (bumped bool, err error) {
 // may have missed the creation of a keyspace, or all of its data. As after a restore, such keyspaces therefore
 // start at no less than PreRestoreMaxRev, which is bumped too.
 func (a *applier) bumpAllRevisions() error {
-	m, first := a.machine, a.machine
+	m := a.machine
+	first := a.machine
 	if m.group == FirstGroup {
 		m.preRestoreMaxRev = max(m.preRestoreMaxRev, a.currentRev) + ForcedClusterRevisionBump
 		putPreRestoreMaxRev(a.engineBatch, a.keyPrefix, m.preRestoreMaxRev)

@@ -63,7 +63,10 @@ func evalCompare(from Reader, c *pb.Compare) (bool, error) {
 			all = compareKV(c, kv)
 			return all
 		})
-		return all && (found || compareKV(c, &mvccpb.KeyValue{})), nil
+		if !all {
+			return false, nil
+		}
+		return found || compareKV(c, &mvccpb.KeyValue{}), nil
 	}
 	o := mvcc.RangeOptions{KeysOnly: isComparableWithoutValue(c.Target), Limit: KeysPerComparePage, SkipCount: true}
 	for key := c.Key; ; {

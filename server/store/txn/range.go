@@ -35,7 +35,8 @@ func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: res.Rev}, Count: res.Count}
 	if r.Limit > 0 && int64(len(kvs)) > r.Limit {
 		all := len(kvs)
-		kvs, resp.More = kvs[:r.Limit], true
+		kvs = kvs[:r.Limit]
+		resp.More = true
 		if all > 2*len(kvs) {
 			kvs = cloneKVs(kvs) // copy the remaining key-value pairs, so that the memory they share with the discarded ones can be freed
 		}
@@ -92,7 +93,8 @@ func ReadLimit(r *pb.RangeRequest) int64 {
 // is true for ascending key order, and for any sort target if no sort order is given. In the second case, as
 // in etcd, the first keys are selected and only those are sorted by the target.
 func canLimitInKeyOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
-	return o == pb.RangeRequest_NONE || (t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND)
+	ascendsByKey := t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND
+	return o == pb.RangeRequest_NONE || ascendsByKey
 }
 
 func hasRevisionFilter(r *pb.RangeRequest) bool {
@@ -115,7 +117,9 @@ func filterKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 
 // isRevisionInBounds reports whether low <= rev <= high. A bound of 0 is ignored.
 func isRevisionInBounds(rev, low, high int64) bool {
-	return (low == 0 || rev >= low) && (high == 0 || rev <= high)
+	tooLow := low != 0 && rev < low
+	tooHigh := high != 0 && rev > high
+	return !tooLow && !tooHigh
 }
 
 // sortKVs returns the key-value pairs in the requested order, which is ascending if the request has a sort

@@ -29,7 +29,10 @@ func NewRanking(limit int) *Ranking { return &Ranking{Keys: make([]Key, 0, limit
 // Add offers a key, which it does not retain. A key without a positive score is ignored.
 func (r *Ranking) Add(score int64, key []byte, t Totals, revisions int64) {
 	n := len(r.Keys)
-	if score <= 0 || n == cap(r.Keys) && score <= r.Keys[n-1].score {
+	if score <= 0 {
+		return
+	}
+	if n == cap(r.Keys) && score <= r.Keys[n-1].score {
 		return
 	}
 	var name []byte

@@ -30,7 +30,9 @@ func (t Totals) Bytes() int64 { return t.LiveBytes + t.HistoryBytes }
 
 // Add adds o to t.
 func (t *Totals) Add(o Totals) {
-	t.Keys, t.LiveBytes, t.HistoryBytes = t.Keys+o.Keys, t.LiveBytes+o.LiveBytes, t.HistoryBytes+o.HistoryBytes
+	t.Keys += o.Keys
+	t.LiveBytes += o.LiveBytes
+	t.HistoryBytes += o.HistoryBytes
 }
 
 // Node is a prefix with the totals of all keys under it. The prefix of the root is empty.
@@ -90,12 +92,14 @@ func (b *Builder) Add(key []byte, t Totals) {
 }
 
 func (b *Builder) closePrefix() {
-	last, parent := &b.open[len(b.open)-1], &b.open[len(b.open)-2]
+	last := &b.open[len(b.open)-1]
+	parent := &b.open[len(b.open)-2]
 	parent.Add(last.Totals)
 	if last.Bytes() >= b.minBytes || last.Keys >= b.minKeys {
 		parent.children = append(parent.children, &Node{Prefix: string(b.path), Totals: last.Totals, Children: last.children})
 	}
-	b.open, b.path = b.open[:len(b.open)-1], b.path[:parent.length]
+	b.open = b.open[:len(b.open)-1]
+	b.path = b.path[:parent.length]
 }
 
 // Finish returns the root. The Builder must not be used afterwards.

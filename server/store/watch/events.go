@@ -112,7 +112,10 @@ func (r *eventBatch) lacksPrevKVForGroup(g *watcherGroup) bool {
 		return false
 	}
 	return slices.ContainsFunc(g.matchedEventIndexes.selectEvents(r.eventsWithPrevKV), func(ev *mvccpb.Event) bool {
-		return ev.PrevKv == nil && (ev.Type == mvccpb.Event_DELETE || ev.Kv.CreateRevision != ev.Kv.ModRevision)
+		if ev.PrevKv != nil {
+			return false
+		}
+		return ev.Type == mvccpb.Event_DELETE || ev.Kv.CreateRevision != ev.Kv.ModRevision
 	})
 }
 

@@ -246,12 +246,14 @@ func (h *Hub) PrevKVFilter() state.PrevKVFilter {
 // countRevisionsForNextBatch returns how many of the leading revisions to publish as one batch. It keeps a batch
 // small enough to fill only a fraction of a stream's send queue.
 func (h *Hub) countRevisionsForNextBatch(revs []state.RevisionEvents) int {
-	events, size := 0, 0
+	events := 0
+	size := 0
 	for i, r := range revs {
 		events += len(r.Events)
 		size += eventsSizeBytes(r.Events)
-		if i > 0 && (events > h.opts.MaxOutboxEvents/minBatchesPerOutbox ||
-			size > min(maxCoalescedResponseBytes, h.opts.MaxOutboxBytes/minBatchesPerOutbox)) {
+		exceedsLimit := events > h.opts.MaxOutboxEvents/minBatchesPerOutbox ||
+			size > min(maxCoalescedResponseBytes, h.opts.MaxOutboxBytes/minBatchesPerOutbox)
+		if i > 0 && exceedsLimit {
 			return i
 		}
 	}
@@ -269,7 +271,8 @@ func (h *Hub) isOverOutboxBudget() bool {
 // publishBatch queues the events of the given revisions for all matching watchers. The caller must hold h.mu.
 func (h *Hub) publishBatch(revs []state.RevisionEvents) {
 	h.publishedRev = revs[len(revs)-1].Rev
-	r, at := newEventBatch(revs), 0
+	r := newEventBatch(revs)
+	at := 0
 	for i := range revs {
 		for _, d := range revs[i].LargeDeletes {
 			h.publishLargeDelete(d, r.firstRev)
@@ -300,11 +303,13 @@ func (h *Hub) publishBatch(revs []state.RevisionEvents) {
 		h.matchedWatcherGroups[i] = nil
 		lacksPrevKV := r.lacksPrevKVForGroup(g)
 		for w := range g.watchers {
-			if w.prevKV && lacksPrevKV || !r.tryDeliverToWatcher(g, w) {
+			needsReplay := w.prevKV && lacksPrevKV
+			if needsReplay || !r.tryDeliverToWatcher(g, w) {
 				h.stopLiveDelivery(w, r.firstRev) // this also removes w from g.watchers
 			}
 		}
-		g.matchedEventIndexes, g.sharedEventsByWatchOptions = eventIndexList{}, [numWatchOptionCombinations]*SharedEvents{}
+		g.matchedEventIndexes = eventIndexList{}
+		g.sharedEventsByWatchOptions = [numWatchOptionCombinations]*SharedEvents{}
 	}
 	r.memoryRefCount.release()
 	h.matchedWatcherGroups = h.matchedWatcherGroups[:0]
@@ -377,7 +382,9 @@ func (h *Hub) Reset(src HistorySource) {
 func (h *Hub) reset(src HistorySource) {
 	h.wakeRevWaiters()
 	old := h.publishedRev
-	h.historySource, h.publishedRev, h.replaySuspended = src, src.Rev(), false
+	h.historySource = src
+	h.publishedRev = src.Rev()
+	h.replaySuspended = false
 	for s := range h.streams {
 		s.wakeSendLoop()
 		for _, w := range s.watchersByID {

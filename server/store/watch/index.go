@@ -99,7 +99,10 @@ func (x *watcherIndex) prevKVPredicate() func(key []byte) bool {
 // forEachGroupInRange calls fn once for each group that watches any key in [from, to). A nil to means unbounded.
 func (x *watcherIndex) forEachGroupInRange(from, to []byte, fn func(*watcherGroup)) {
 	for key, g := range x.groupsByKey {
-		if key >= string(from) && (to == nil || key < string(to)) {
+		if key < string(from) {
+			continue
+		}
+		if to == nil || key < string(to) {
 			fn(g)
 		}
 	}

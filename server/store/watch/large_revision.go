@@ -82,7 +82,8 @@ func (s *Stream) acquireLargeRevisionLock(ctx context.Context, granted chan<- fu
 // timeout, in which case the watchers request it again.
 func (s *Stream) replayLargeRevision(ctx context.Context, releaseLock func()) {
 	s.unsyncedWatchers = append(s.watchersAwaitingLargeRevision, s.unsyncedWatchers...)
-	s.watchersAwaitingLargeRevision, s.largeRevisionLockGrantedCh = nil, nil
+	s.watchersAwaitingLargeRevision = nil
+	s.largeRevisionLockGrantedCh = nil
 	s.beginReplayStep(ctx, releaseLock)
 }
 

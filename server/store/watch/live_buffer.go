@@ -49,7 +49,10 @@ func (h *Hub) stopBufferingLiveEvents(w *watcher) {
 
 // hasCaughtUp reports whether an unsynced watcher has replayed all the history that it needs.
 func (h *Hub) hasCaughtUp(w *watcher) bool {
-	return w.nextRev > h.publishedRev || w.liveBuffer != nil && w.nextRev >= w.liveBuffer.firstRev
+	if w.nextRev > h.publishedRev {
+		return true
+	}
+	return w.liveBuffer != nil && w.nextRev >= w.liveBuffer.firstRev
 }
 
 // markSynced makes an unsynced watcher synced after it has caught up, and moves the events that were buffered

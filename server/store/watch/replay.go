@@ -66,7 +66,9 @@ func (s *Stream) beginReplayStep(ctx context.Context, releaseLock func()) {
 		}
 		return
 	}
-	st.releaseLargeRevisionLock, st.doneCh, st.releaseEventMemory = releaseLock, make(chan struct{}), func() {}
+	st.releaseLargeRevisionLock = releaseLock
+	st.doneCh = make(chan struct{})
+	st.releaseEventMemory = func() {}
 	s.runningReplayStep = st
 	pacer := s.pacerForReplayStep(st)
 	go func() {
@@ -96,8 +98,7 @@ func (s *Stream) planNextReplayStep() *replayStep {
 		case w.state != stateUnsynced:
 		case h.hasCaughtUp(w):
 			h.markSynced(w)
-		case len(group) == 0 || w.isSingleKey == group[0].isSingleKey && w.nextRev >= group[0].nextRev &&
-			w.nextRev <= group[0].nextRev+maxRevisionGapForSharedReplay:
+		case len(group) == 0 || w.canShareReplayWith(group[0]):
 			if w.liveBuffer == nil && h.publishedRev-w.nextRev <= replayThrottleThresholdRevisions {
 				h.startBufferingLiveEvents(w)
 			}
@@ -120,6 +121,12 @@ func (s *Stream) planNextReplayStep() *replayStep {
 	}
 }
 
+// canShareReplayWith reports whether w can join the replay step that starts at first's next revision.
+func (w *watcher) canShareReplayWith(first *watcher) bool {
+	return w.isSingleKey == first.isSingleKey && w.nextRev >= first.nextRev &&
+		w.nextRev <= first.nextRev+maxRevisionGapForSharedReplay
+}
+
 // runReplayStep performs a history read, after waiting until fewer than Options.MaxHistoryReaders streams are
 // reading. A read of a large revision does not count toward that limit, because only one runs at a time and
 // it would block the other readers for too long.
@@ -133,7 +140,8 @@ func (s *Stream) runReplayStep(ctx context.Context, st *replayStep) {
 		defer release()
 	}
 	share := max(h.opts.MaxTotalReplayBytes/h.replayingStreamCount.Add(1), minReplayStepBytes)
-	maxBytes, large := int(min(share, int64(h.opts.MaxReplayStepBytes))), largeRevisionThresholdBytes(share)
+	maxBytes := int(min(share, int64(h.opts.MaxReplayStepBytes)))
+	large := largeRevisionThresholdBytes(share)
 	if st.releaseLargeRevisionLock != nil {
 		large = mvcc.NoRevisionSizeLimit
 	}
@@ -274,7 +282,8 @@ func (s *Stream) cancelCompactedWatchers(st *replayStep, send func(Response) err
 	if excess := len(s.compactedIDs) - maxCompactedIDs; excess > 0 {
 		s.compactedIDs = slices.Clone(s.compactedIDs[excess:])
 	}
-	compact, rev := st.historySource.CompactRev(), h.publishedRev
+	compact := st.historySource.CompactRev()
+	rev := h.publishedRev
 	h.mu.Unlock()
 	for _, w := range ended {
 		if w.isDropped {

@@ -58,20 +58,23 @@ type streamTimers struct {
 
 // pauseReplay delays the stream's next read of history by d.
 func (c *streamTimers) pauseReplay(d time.Duration) {
-	c.resumeReplayCh, c.isReplayPaused = time.After(d), true
+	c.resumeReplayCh = time.After(d)
+	c.isReplayPaused = true
 }
 
 // waitForWork handles the send loop's next event: a timer firing, a completed history read, newly queued
 // responses, or acquiring the lock for loading a large revision. It blocks only if idle is true. It returns
 // an error if the stream must terminate.
 func (s *Stream) waitForWork(ctx context.Context, c *streamTimers, idle bool, send func(Response) error) error {
-	wake, lockGranted := s.wakeCh, s.largeRevisionLockGrantedCh
+	wake := s.wakeCh
+	lockGranted := s.largeRevisionLockGrantedCh
 	if !idle {
 		wake = alwaysReadyCh
 	}
 	var stepDone <-chan struct{}
 	if s.runningReplayStep != nil {
-		stepDone, lockGranted = s.runningReplayStep.doneCh, nil
+		stepDone = s.runningReplayStep.doneCh
+		lockGranted = nil
 	}
 	select {
 	case <-s.hub.closedCh:
@@ -110,9 +113,12 @@ func (s *Stream) drainOutbox() []outboxItem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	items := s.outbox
-	s.outbox, s.spareOutbox = s.spareOutbox[:0], items
+	s.outbox = s.spareOutbox[:0]
+	s.spareOutbox = items
 	s.isSending = len(items) > 0
-	s.outboxBytes, s.outboxEventCount, s.controlResponseCount = 0, 0, 0
+	s.outboxBytes = 0
+	s.outboxEventCount = 0
+	s.controlResponseCount = 0
 	s.unsyncedWatchers = append(s.unsyncedWatchers, s.newlyUnsyncedWatchers...)
 	clear(s.newlyUnsyncedWatchers)
 	s.newlyUnsyncedWatchers = s.newlyUnsyncedWatchers[:0]
@@ -151,14 +157,18 @@ func (s *Stream) coalesceEventItems(items []outboxItem) {
 		if it.watcher.coalesceWindowID == s.coalesceWindowID {
 			if head := &items[it.watcher.coalesceTargetIndex]; head.coalescedBytes+it.events.memoryUsageBytes <= maxCoalescedResponseBytes {
 				items[head.lastCoalescedIndex].nextCoalescedIndex = i
-				head.coalescedItemCount, head.lastCoalescedIndex, head.rev = head.coalescedItemCount+1, i, it.rev
+				head.coalescedItemCount++
+				head.lastCoalescedIndex = i
+				head.rev = it.rev
 				head.coalescedBytes += it.events.memoryUsageBytes
 				it.kind = mergedResponseItem
 				continue
 			}
 		}
-		it.lastCoalescedIndex, it.coalescedBytes = i, it.events.memoryUsageBytes
-		it.watcher.coalesceWindowID, it.watcher.coalesceTargetIndex = s.coalesceWindowID, i
+		it.lastCoalescedIndex = i
+		it.coalescedBytes = it.events.memoryUsageBytes
+		it.watcher.coalesceWindowID = s.coalesceWindowID
+		it.watcher.coalesceTargetIndex = i
 	}
 }
 
@@ -185,7 +195,9 @@ func (s *Stream) sendOutboxItem(items []outboxItem, at int, send func(Response) 
 	case mergedResponseItem:
 		return nil
 	case createResponseItem:
-		r.Created, r.Err, r.Watcher = true, it.createErr, it.watcher
+		r.Created = true
+		r.Err = it.createErr
+		r.Watcher = it.watcher
 		r.Canceled = it.createErr != nil
 	case cancelResponseItem:
 		r.Canceled = true

@@ -396,7 +396,9 @@ func (s *Stream) dropOutbox() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	releaseQueuedEvents(s.outbox)
-	s.outbox, s.outboxBytes, s.outboxEventCount = nil, 0, 0
+	s.outbox = nil
+	s.outboxBytes = 0
+	s.outboxEventCount = 0
 }
 
 // releaseQueuedEvents drops the references that queued responses hold on their events, so that the events stop
@@ -443,14 +445,18 @@ func (s *Stream) waitForControlQueueSpace(ctx context.Context) error {
 // tryEnqueueEvents adds a watcher's events to the stream's send queue. It returns false if the queue is full,
 // or if the memory budget for all unsent events is exhausted and this stream already has unsent events.
 func (s *Stream) tryEnqueueEvents(w *watcher, evs *SharedEvents) bool {
-	n, size := len(evs.List), evs.memoryUsageBytes
-	o, full := &s.hub.opts, s.hub.isOverOutboxBudget()
+	n := len(evs.List)
+	size := evs.memoryUsageBytes
+	o := &s.hub.opts
+	full := s.hub.isOverOutboxBudget()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.outboxEventCount > 0 && (s.outboxEventCount+n > o.MaxOutboxEvents || s.outboxBytes+size > o.MaxOutboxBytes) {
+	wouldOverflow := s.outboxEventCount+n > o.MaxOutboxEvents || s.outboxBytes+size > o.MaxOutboxBytes
+	if s.outboxEventCount > 0 && wouldOverflow {
 		return false
 	}
-	if full && (s.outboxEventCount > 0 || s.isSending) {
+	hasUnsentEvents := s.outboxEventCount > 0 || s.isSending
+	if full && hasUnsentEvents {
 		return false
 	}
 	evs.memoryRefCount.retain()
@@ -481,8 +487,10 @@ func (s *Stream) enqueueControlResponse(it outboxItem) {
 // addUnsyncedWatcher marks a watcher as unsynced and hands it to Run, which reads its events from history,
 // starting at revision next. The caller must hold Hub.mu.
 func (s *Stream) addUnsyncedWatcher(w *watcher, next int64) {
-	w.state, w.nextRev = stateUnsynced, next
-	w.nextRevAtReplayStart, w.publishedRevAtReplayStart = next, s.hub.publishedRev
+	w.state = stateUnsynced
+	w.nextRev = next
+	w.nextRevAtReplayStart = next
+	w.publishedRevAtReplayStart = s.hub.publishedRev
 	s.hub.stats.UnsyncedWatcherCount++
 	s.mu.Lock()
 	defer s.mu.Unlock()

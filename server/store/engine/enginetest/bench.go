@@ -37,7 +37,8 @@ func RunBenchmarks(b *testing.B, o engine.Opener) {
 	})
 	b.Run("GetMany64", func(b *testing.B) {
 		b.ReportAllocs()
-		keys, values := make([][]byte, 64), make([][]byte, 64)
+		keys := make([][]byte, 64)
+		values := make([][]byte, 64)
 		for i := range b.N {
 			for j := range keys {
 				keys[j] = revisionKey(shuffledRowNumber(i*64 + j))

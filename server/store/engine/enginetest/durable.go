@@ -133,7 +133,8 @@ func runAndKillWriterProcess(t *testing.T, name, dir string, reports int) (flush
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	seen, killed := 0, false
+	seen := 0
+	killed := false
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		var state uint64
 		if n, _ := fmt.Sscanf(lines.Text(), "flushed %d", &state); n == 1 {
@@ -141,7 +142,9 @@ func runAndKillWriterProcess(t *testing.T, name, dir string, reports int) (flush
 		} else if n, _ := fmt.Sscanf(lines.Text(), "applied %d", &state); n != 1 {
 			continue
 		}
-		if seen++; !killed && seen >= reports && (flushed > 0 || reports < progressReportsPerFlush) {
+		seen++
+		awaitsFlush := flushed == 0 && reports >= progressReportsPerFlush
+		if !killed && seen >= reports && !awaitsFlush {
 			killed = true
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)

@@ -28,7 +28,8 @@ func newLoadPartition(keys, values [][]byte) engine.LoadPartition {
 	return func(put func(key, value []byte) error) error {
 		var key, value []byte
 		for i := range keys {
-			key, value = append(key[:0], keys[i]...), append(value[:0], values[i]...)
+			key = append(key[:0], keys[i]...)
+			value = append(value[:0], values[i]...)
 			if err := put(key, value); err != nil {
 				return err
 			}

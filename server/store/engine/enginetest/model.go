@@ -41,7 +41,8 @@ func (m referenceModel) apply(b *engine.Batch) {
 			delete(rows, string(op.Key))
 		case engine.OpDeleteRange:
 			maps.DeleteFunc(rows, func(k, _ string) bool {
-				return k >= string(op.Key) && (op.RangeEnd == nil || k < string(op.RangeEnd))
+				beforeEnd := op.RangeEnd == nil || k < string(op.RangeEnd)
+				return k >= string(op.Key) && beforeEnd
 			})
 		}
 		return nil
@@ -53,7 +54,8 @@ func (m referenceModel) apply(b *engine.Batch) {
 func (m referenceModel) scan(s engine.Space, from, to []byte) []string {
 	var rows []string
 	for _, k := range slices.Sorted(maps.Keys(m[s])) {
-		if k >= string(from) && (to == nil || k < string(to)) {
+		beforeEnd := to == nil || k < string(to)
+		if k >= string(from) && beforeEnd {
 			rows = append(rows, formatRow([]byte(k), []byte(m[s][k])))
 		}
 	}
@@ -196,7 +198,8 @@ func (r *modelTestRun) checkRandomRead(e engine.Reader, want referenceModel) {
 		to = nil
 	}
 	r.compareRows(s, scanRows(r.t, e, s, from, to), want.scan(s, from, to))
-	keys, values := make([][]byte, 5), make([][]byte, 5)
+	keys := make([][]byte, 5)
+	values := make([][]byte, 5)
 	for i := range keys {
 		keys[i] = r.randomKey(s)
 	}

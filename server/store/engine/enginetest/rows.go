@@ -320,7 +320,8 @@ func getManyUntilDone(r engine.Reader, s engine.Space, keys, values [][]byte, me
 		if n == 0 {
 			return errors.New("GetMany made no progress")
 		}
-		keys, values = keys[n:], values[n:]
+		keys = keys[n:]
+		values = values[n:]
 	}
 	return nil
 }
@@ -348,11 +349,13 @@ func testGetMany(t *testing.T, o engine.Opener) {
 			t.Fatalf("%s: get many: %v", name, err)
 		}
 		for i, k := range keys {
-			want, exists := "", string(k) == "empty"
+			want := ""
+			exists := string(k) == "empty"
 			if len(k) == 4 {
 				var n int
 				_, _ = fmt.Sscanf(string(k), "%d", &n)
-				want, exists = fmt.Sprintf("v%d", n), true
+				want = fmt.Sprintf("v%d", n)
+				exists = true
 			}
 			if got := values[i]; string(got) != want || (got != nil) != exists {
 				t.Errorf("%s: key %q: got %q (nil: %v), want %q", name, k, got, got == nil, want)
@@ -376,7 +379,11 @@ func testGetManyAscendingKeys(t *testing.T, o engine.Opener) {
 		}
 		b.Put(revisionsSpace, []byte("long"), bytes.Repeat([]byte("x"), 3<<20))
 	})
-	deleted := func(i int) bool { return i >= 4000 && i < 5000 || i >= 6000 && i < 6200 }
+	deleted := func(i int) bool {
+		inLongGap := i >= 4000 && i < 5000
+		inShortGap := i >= 6000 && i < 6200
+		return inLongGap || inShortGap
+	}
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
 			if deleted(i) {
@@ -397,8 +404,9 @@ func testGetManyAscendingKeys(t *testing.T, o engine.Opener) {
 				t.Fatalf("step %d: %v", step, err)
 			}
 			for n, i := 0, 0; i < 2*rows+2*step; n, i = n+1, i+step {
-				if exists := i%2 == 0 && i < 2*rows && !deleted(i/2); exists != (values[n] != nil) ||
-					exists && !bytes.Equal(values[n], value(i/2)) {
+				exists := i%2 == 0 && i < 2*rows && !deleted(i/2)
+				wrongValue := exists && !bytes.Equal(values[n], value(i/2))
+				if exists != (values[n] != nil) || wrongValue {
 					t.Fatalf("step %d: key %d: got %d bytes (nil: %v)", step, i, len(values[n]), values[n] == nil)
 				}
 			}
@@ -429,12 +437,14 @@ func testGetManyWithValueSize(t *testing.T, o engine.Opener, rows, valueBytes in
 			}
 		})
 	}
-	keys, values := make([][]byte, rows), make([][]byte, rows)
+	keys := make([][]byte, rows)
+	values := make([][]byte, rows)
 	for i := range keys {
 		keys[i] = fmt.Appendf(nil, "%04d", i)
 	}
 	n, err := e.GetMany(revisionsSpace, keys, values, nil)
-	if err != nil || !e.InMemory() && n*valueBytes > 4*engine.MaxGetManyBytes {
+	readTooMuch := !e.InMemory() && n*valueBytes > 4*engine.MaxGetManyBytes
+	if err != nil || readTooMuch {
 		t.Errorf("one call has looked up %d values of %d bytes, %v", n, valueBytes, err)
 	}
 	if err := getManyUntilDone(e, revisionsSpace, keys, values, nil); err != nil {

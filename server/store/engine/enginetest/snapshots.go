@@ -70,7 +70,9 @@ func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
 			b.Put(metaSpace, fmt.Appendf(nil, "%04d", i), []byte("1"))
 		}
 	})
-	s, read, closed := e.snapshot(), 0, make(chan struct{})
+	s := e.snapshot()
+	read := 0
+	closed := make(chan struct{})
 	err := s.Scan(metaSpace, nil, nil, func(_, _ []byte) (bool, error) {
 		if read++; read == 1 {
 			go func() {
@@ -235,7 +237,8 @@ func testReadersSeeWholeBatches(t *testing.T, o engine.Opener) {
 			t.Errorf("write: %v", err)
 		}
 	})
-	keys, values := make([][]byte, metaRowsPerBatch), make([][]byte, metaRowsPerBatch)
+	keys := make([][]byte, metaRowsPerBatch)
+	values := make([][]byte, metaRowsPerBatch)
 	for i := range keys {
 		keys[i] = []byte{byte(i)}
 	}
@@ -247,7 +250,8 @@ func testReadersSeeWholeBatches(t *testing.T, o engine.Opener) {
 				return
 			}
 			for i, v := range values {
-				if string(v) != string(values[0]) || (v == nil && before > 0) {
+				isMissing := v == nil && before > 0
+				if string(v) != string(values[0]) || isMissing {
 					t.Errorf("get many: row %d is %x, row 0 is %x, applied before: %d", i, v, values[0], before)
 					return
 				}
@@ -258,7 +262,10 @@ func testReadersSeeWholeBatches(t *testing.T, o engine.Opener) {
 		for range 300 {
 			before := done.Load()
 			v, ok, err := e.Get(metaSpace, keys[3])
-			if err != nil || (before > 0 && (!ok || binary.BigEndian.Uint64(v) < before)) {
+			mustExist := err == nil && before > 0
+			isMissing := mustExist && !ok
+			isStale := mustExist && ok && binary.BigEndian.Uint64(v) < before
+			if err != nil || isMissing || isStale {
 				t.Errorf("get: %x, %v, %v, applied before: %d", v, ok, err, before)
 				return
 			}

@@ -33,7 +33,8 @@ func testScanBoundedLimitsWorkPerCall(t *testing.T, o engine.Opener) {
 	var want []string
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
-			if i > 1000 && i < 1300 || i%1900 == 7 {
+			inDenseRun := i > 1000 && i < 1300
+			if inDenseRun || i%1900 == 7 {
 				want = append(want, key(i))
 			} else {
 				b.Delete(revisionsSpace, []byte(key(i)))
@@ -43,13 +44,15 @@ func testScanBoundedLimitsWorkPerCall(t *testing.T, o engine.Opener) {
 	steps := func(from, to string) (got []string) {
 		t.Helper()
 		for next := rangeBoundOrNil(from); ; {
-			last, found := number(next), 0
+			last := number(next)
+			found := 0
 			var err error
 			next, err = e.ScanBounded(revisionsSpace, next, rangeBoundOrNil(to), stepRows, func(k, v []byte) error {
 				if string(v) != "v" {
 					t.Errorf("row %s has the value %q", k, v)
 				}
-				got, found = append(got, string(k)), found+1
+				got = append(got, string(k))
+				found++
 				return nil
 			})
 			if err != nil {

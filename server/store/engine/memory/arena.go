@@ -124,7 +124,9 @@ func (h *rowArena) appendRow(key, value []byte) arenaAllocation {
 func (c *arenaChunk) appendRow(b, key, value []byte) []byte {
 	n, compact := parseRevisionKey(key)
 	if compact && !c.hasBaseRevision {
-		c.baseMainRevision, c.baseKeyPrefix, c.hasBaseRevision = n.mainRevision, n.prefix, true
+		c.baseMainRevision = n.mainRevision
+		c.baseKeyPrefix = n.prefix
+		c.hasBaseRevision = true
 	}
 	delta := zigzagEncode(n.mainRevision - c.baseMainRevision)
 	if compact = compact && n.prefix == c.baseKeyPrefix && delta < 1<<(64-rowEncodingTagBits); !compact {
@@ -204,7 +206,8 @@ func (h *rowArena) addChunk(size int) uint32 {
 	case size < maxChunkBytes:
 		c.data = make([]byte, size)
 	case size == maxChunkBytes && h.preallocatedChunkCh != nil:
-		c.data, h.preallocatedChunkCh = <-h.preallocatedChunkCh, nil
+		c.data = <-h.preallocatedChunkCh
+		h.preallocatedChunkCh = nil
 	default:
 		c.data = allocatePrefaulted(size)
 	}

@@ -15,7 +15,8 @@ func (s *versionedTable) compactFragmentedChunks(limit, maxBytes int) (more bool
 		chunkIndex := h.fragmentedChunkIndexes[0]
 		c := h.chunkAt(chunkIndex)
 		if c.liveBytes == 0 || s.chunkCompactionOffset == c.usedBytes {
-			h.fragmentedChunkIndexes, s.chunkCompactionOffset = slices.Delete(h.fragmentedChunkIndexes, 0, 1), 0
+			h.fragmentedChunkIndexes = slices.Delete(h.fragmentedChunkIndexes, 0, 1)
+			s.chunkCompactionOffset = 0
 			h.freeChunk(chunkIndex)
 			continue
 		}

@@ -114,7 +114,8 @@ func (w *snapshotFileWriter) finishBlock(s engine.Space) error {
 	var crc uint32
 	w.pendingBlocks, crc = appendBlock(w.pendingBlocks, blockKindRows, s, w.blockRowCount, w.blockPayload)
 	w.fileChecksum = updateFileChecksum(w.fileChecksum, crc)
-	w.blockRowCount, w.blockPayload = 0, w.blockPayload[:0]
+	w.blockRowCount = 0
+	w.blockPayload = w.blockPayload[:0]
 	if len(w.pendingBlocks) < bytesPerFsync {
 		return nil
 	}

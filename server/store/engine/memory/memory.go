@@ -112,7 +112,8 @@ func (e *memoryEngine) Apply(b *engine.Batch) error {
 	if e.closed {
 		return engine.ErrClosed
 	}
-	w, rows := e.beginBatch(), e.batchAllocations
+	w := e.beginBatch()
+	rows := e.batchAllocations
 	_ = b.ForEachOp(func(op engine.Op) error { // the callback always returns nil
 		s := e.tableBySpace[op.Space]
 		switch op.Kind {

@@ -58,7 +58,8 @@ func (e *memoryEngine) ScanBounded(
 		return nil, err
 	}
 	n := max(min(maxRows, maxScanBatchRows), 1)
-	rows, buffers := make([]keyValue, 0, n), make([]revisionKeyBuffer, n)
+	rows := make([]keyValue, 0, n)
+	buffers := make([]revisionKeyBuffer, n)
 	for bytes := 0; ; {
 		if rows, from, err = e.scanNextRows(s, rows[:0], buffers, from, to, maxBatchSeq, n); err != nil {
 			return nil, err
@@ -190,7 +191,8 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 	if err := validateSpace(sp); err != nil {
 		return err
 	}
-	rows, buffers := make([]keyValue, 0, firstScanBatchRows), make([]revisionKeyBuffer, firstScanBatchRows)
+	rows := make([]keyValue, 0, firstScanBatchRows)
+	buffers := make([]revisionKeyBuffer, firstScanBatchRows)
 	for {
 		if s.closed.Load() {
 			return engine.ErrClosed
@@ -210,7 +212,8 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 		}
 		if n := cap(rows); n < maxScanBatchRows {
 			n = min(4*n, maxScanBatchRows)
-			rows, buffers = make([]keyValue, 0, n), make([]revisionKeyBuffer, n)
+			rows = make([]keyValue, 0, n)
+			buffers = make([]revisionKeyBuffer, n)
 		}
 	}
 }

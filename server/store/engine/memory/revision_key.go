@@ -33,8 +33,9 @@ type revisionKey struct {
 // parseRevisionKey parses a key of engine.RevisionsSpace. ok is false if key does not have the format of an
 // MVCC revision key.
 func parseRevisionKey(key []byte) (n revisionKey, ok bool) {
-	if len(key) != revisionKeyLen && (len(key) != maxRevisionKeyLen || key[revisionKeyLen] != tombstoneSuffix) ||
-		key[12] != subRevisionSeparator {
+	isTombstone := len(key) == maxRevisionKeyLen && key[revisionKeyLen] == tombstoneSuffix
+	validLength := len(key) == revisionKeyLen || isTombstone
+	if !validLength || key[12] != subRevisionSeparator {
 		return revisionKey{}, false
 	}
 	sub := binary.BigEndian.Uint64(key[13:])

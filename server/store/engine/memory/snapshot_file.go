@@ -183,7 +183,8 @@ func (d *snapshotFileDecoder) decodeRowsBlock(start int64, s engine.Space, rows 
 			"a block has key space ID %d, which is unknown or lower than the previous block's ID %d", s, d.currentSpace)
 	}
 	if s != d.currentSpace {
-		d.currentSpace, d.lastKey = s, nil
+		d.currentSpace = s
+		d.lastKey = nil
 	}
 	rest := d.blockPayload
 	for range rows {

@@ -143,7 +143,11 @@ func (t *bPlusTree) findLeaf(key *searchKey) (l *leafNode, at int) {
 	}
 	i := n.childIndex(key)
 	l = n.childLeaves[i]
-	if i == 0 || i < len(n.separatorKeys) && n.separatorKeys[i].bytes4To11-n.separatorKeys[i-1].bytes4To11 != uint64(maxLeafRows) {
+	if i == 0 {
+		return l, -1
+	}
+	if i < len(n.separatorKeys) &&
+		n.separatorKeys[i].bytes4To11-n.separatorKeys[i-1].bytes4To11 != uint64(maxLeafRows) {
 		return l, -1
 	}
 	return l, int(min(key.bytes4To11-n.separatorKeys[i-1].bytes4To11, uint64(maxLeafRows)))
@@ -170,13 +174,16 @@ type treeCursor struct {
 // tree costs a single comparison.
 func (t *bPlusTree) getWithCursor(f *treeCursor, key []byte) *rowVersion {
 	if f.leaf != nil && f.nextRowIndex == f.leaf.rowCount {
-		f.leaf, f.nextRowIndex = f.leaf.nextLeaf, 0
+		f.leaf = f.leaf.nextLeaf
+		f.nextRowIndex = 0
 	}
 	if f.leaf == nil || f.nextRowIndex == f.leaf.rowCount || t.compareRowKey(&f.leaf.rows[f.nextRowIndex], key) != 0 {
 		k := newSearchKey(key)
 		l, at := t.findLeaf(&k)
 		i, ok := t.searchLeaf(l, &k, at)
-		if f.leaf, f.nextRowIndex = l, i; !ok {
+		f.leaf = l
+		f.nextRowIndex = i
+		if !ok {
 			return nil
 		}
 	}
@@ -197,7 +204,10 @@ func (t *bPlusTree) seek(key []byte) (*leafNode, int) {
 // false.
 func (t *bPlusTree) tryAppend(key []byte, r rowVersion) bool {
 	l := t.lastLeaf
-	if l.rowCount == maxLeafRows || (l.rowCount > 0 && t.compareRowKey(&l.rows[l.rowCount-1], key) >= 0) {
+	if l.rowCount == maxLeafRows {
+		return false
+	}
+	if l.rowCount > 0 && t.compareRowKey(&l.rows[l.rowCount-1], key) >= 0 {
 		return false
 	}
 	l.rows[l.rowCount] = r
@@ -264,7 +274,8 @@ func (t *bPlusTree) insertIntoLeaf(l *leafNode, key *searchKey, r rowVersion) (s
 	right.rowCount = copy(right.rows[:], l.rows[half:l.rowCount])
 	clear(l.rows[half:l.rowCount])
 	l.rowCount = half
-	if i < half || (i == half && right.rowCount > 0) {
+	appendsToLeft := i == half && right.rowCount > 0
+	if i < half || appendsToLeft {
 		l.insertAt(i, r)
 	} else {
 		right.insertAt(i-half, r)

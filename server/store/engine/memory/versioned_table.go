@@ -53,10 +53,12 @@ func (q *supersededVersionQueue) peek() *supersededVersion { return &q.segments[
 
 // pop removes and returns the oldest element of the queue.
 func (q *supersededVersionQueue) pop() (r supersededVersion) {
-	r, *q.peek() = *q.peek(), supersededVersion{}
+	r = *q.peek()
+	*q.peek() = supersededVersion{}
 	q.len--
 	if q.headIndex++; q.headIndex == len(q.segments[0]) {
-		q.segments[0], q.headIndex = nil, 0
+		q.segments[0] = nil
+		q.headIndex = 0
 		q.segments = q.segments[1:]
 	}
 	return r
@@ -281,7 +283,8 @@ func (s *versionedTable) scanNextRows(
 
 // removeRange deletes the keys in [from, to).
 func (s *versionedTable) removeRange(w *applyContext, from, to []byte) {
-	rows, buffers := make([]keyValue, 0, rangeDeleteBatchRows), make([]revisionKeyBuffer, rangeDeleteBatchRows)
+	rows := make([]keyValue, 0, rangeDeleteBatchRows)
+	buffers := make([]revisionKeyBuffer, rangeDeleteBatchRows)
 	for more := true; more; more = from != nil {
 		rows, from = s.scanNextRows(rows[:0], buffers, from, to, w.batchSeq, rangeDeleteBatchRows)
 		for i := range rows {

@@ -101,7 +101,8 @@ func newBlockCache(sizeBytes int64) *grocksdb.Cache {
 func (b *SharedBudget) registerEngine(e *rocksEngine, o Opener, parts int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	e.budget, b.openerByEngine[e] = b, o
+	e.budget = b
+	b.openerByEngine[e] = o
 	if parts == b.shareCount {
 		return nil
 	}
@@ -129,7 +130,8 @@ func (e *rocksEngine) updateResourceLimits(o Options, p compactionLimits) error 
 	e.compactionLimits.Store(&p)
 	var names, values []string
 	for name, value := range p.dynamicOptions(o) {
-		names, values = append(names, name), append(values, fmt.Sprint(value))
+		names = append(names, name)
+		values = append(values, fmt.Sprint(value))
 	}
 	for _, cf := range e.columnFamilies { // corrupt_compaction.cc reads the options of the empty default column family
 		if err := e.db.SetOptionsCF(cf, names, values); err != nil {

@@ -50,7 +50,8 @@ func linkOrCopyDatabaseFiles(dir, workDir string) error {
 		return err
 	}
 	for _, f := range files {
-		from, to := filepath.Join(dir, f.Name()), filepath.Join(workDir, f.Name())
+		from := filepath.Join(dir, f.Name())
+		to := filepath.Join(workDir, f.Name())
 		if filepath.Ext(f.Name()) == ".sst" {
 			err = os.Symlink(from, to)
 		} else if f.Type().IsRegular() {

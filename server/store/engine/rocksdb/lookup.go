@@ -24,7 +24,8 @@ type lookupBuffers struct {
 var lookupBuffersPool = sync.Pool{New: func() any { return &lookupBuffers{} }}
 
 func (l *lookupBuffers) setKeys(keys [][]byte) {
-	l.concatenatedKeys, l.keyLengths = l.concatenatedKeys[:0], l.keyLengths[:0]
+	l.concatenatedKeys = l.concatenatedKeys[:0]
+	l.keyLengths = l.keyLengths[:0]
 	for _, k := range keys {
 		l.concatenatedKeys = append(l.concatenatedKeys, k...)
 		l.keyLengths = append(l.keyLengths, uint32(len(k)))
@@ -51,7 +52,8 @@ const (
 func (h *nativeDB) getMany(s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (done int, err error) {
 	l := lookupBuffersPool.Get().(*lookupBuffers)
 	defer lookupBuffersPool.Put(l)
-	bytes, fillCache := 0, true
+	bytes := 0
+	fillCache := true
 	if len(keys) >= minKeysForIteratorLookup {
 		// The first row is a sample. An iterator does not pay off for large rows, which share no blocks.
 		sampleBytes, err := h.multiGet(l, s, at, keys[:1], values[:1], true, mem)
@@ -59,7 +61,9 @@ func (h *nativeDB) getMany(s engine.Space, at nativeSnapshot, keys, values [][]b
 			return 0, err
 		}
 		if sampleBytes >= C.MS_LARGE_ROW_BYTES {
-			done, bytes, fillCache = 1, sampleBytes, rand.IntN(largeRowReadsPerCacheFill) == 0
+			done = 1
+			bytes = sampleBytes
+			fillCache = rand.IntN(largeRowReadsPerCacheFill) == 0
 		} else if done, bytes, err = h.getByIterator(l, s, at, keys, values, mem); err != nil {
 			return done, err
 		}
@@ -70,7 +74,8 @@ func (h *nativeDB) getMany(s engine.Space, at nativeSnapshot, keys, values [][]b
 		if err != nil {
 			return done, err
 		}
-		done, bytes = end, bytes+n
+		done = end
+		bytes += n
 	}
 	return done, nil
 }
@@ -108,7 +113,8 @@ func splitValues(all []byte, lens []int64, values [][]byte) (sum int) {
 			values[i] = nil
 			continue
 		}
-		values[i], all = all[:n:n], all[n:]
+		values[i] = all[:n:n]
+		all = all[n:]
 		sum += int(n)
 	}
 	return sum
@@ -140,7 +146,8 @@ func (h *nativeDB) getByIterator(
 			return done, bytes, consumeCError(text)
 		}
 		used := splitValues(buf, l.valueLengths[:n], values[done:])
-		done, bytes = done+n, bytes+used
+		done += n
+		bytes += used
 		if need == 0 {
 			break
 		}

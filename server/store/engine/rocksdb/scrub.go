@@ -62,7 +62,8 @@ func (e *rocksEngine) findLiveTable(below uint64) (number uint64, path string, e
 			return 0, "", fmt.Errorf("parse the name of SST file %s: %w", f.Name, err)
 		}
 		if n > number && n < below {
-			number, path = n, filepath.Join(e.db.Name(), f.Name)
+			number = n
+			path = filepath.Join(e.db.Name(), f.Name)
 		}
 	}
 	return number, path, nil

@@ -66,9 +66,11 @@ func (c *sizeCache) get() sizeStats {
 	defer c.mu.Unlock()
 	if now := c.now(); c.measuredAt.IsZero() || now.Sub(c.measuredAt) > sizeCacheTTL {
 		c.bytesSinceMeasurement.Store(0)
-		c.lastStats, c.measuredAt = c.measureStats(c.lastStats), now
+		c.lastStats = c.measureStats(c.lastStats)
+		c.measuredAt = now
 	}
-	m, added := c.lastStats, c.bytesSinceMeasurement.Load()
+	m := c.lastStats
+	added := c.bytesSinceMeasurement.Load()
 	m.memtableBytes += added
 	m.revisionMemtableBytes += added
 	m.volumeFreeBytes -= added // each write also consumed disk space in the Raft WAL
@@ -79,7 +81,8 @@ func (c *sizeCache) get() sizeStats {
 func (c *sizeCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lastStats, c.measuredAt = sizeStats{}, time.Time{}
+	c.lastStats = sizeStats{}
+	c.measuredAt = time.Time{}
 }
 
 // Size returns the size of the SST files and memtables, measured at most a second ago.
@@ -116,7 +119,8 @@ func (e *rocksEngine) measureSizeStats(last sizeStats) sizeStats {
 		version := property("current-super-version-number") // changes with the set of files
 		if version != m.compressionVersion && m.compressionAge*maxTablesPerMeasurement >= int64(len(m.compression)) {
 			m.compression = newCompressionEstimate(e.native.tableSizes(engine.RevisionsSpace))
-			m.compressionVersion, m.compressionAge = version, 0
+			m.compressionVersion = version
+			m.compressionAge = 0
 		}
 	}
 	return m

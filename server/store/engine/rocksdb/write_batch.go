@@ -42,7 +42,8 @@ type rowReader interface {
 // encode converts a batch to RocksDB's write batch format. The result must be written before any other write,
 // because range deletes are expanded to the keys that exist now.
 func (w *writeBatchEncoder) encode(b *engine.Batch, rows rowReader) ([]byte, error) {
-	w.encodedBatch, w.opCount = append(w.encodedBatch[:0], make([]byte, batchHeaderBytes)...), 0
+	w.encodedBatch = append(w.encodedBatch[:0], make([]byte, batchHeaderBytes)...)
+	w.opCount = 0
 	i := 0
 	err := b.ForEachOp(func(op engine.Op) error {
 		defer func() { i++ }()
@@ -85,8 +86,11 @@ func (w *writeBatchEncoder) deleteRange(b *engine.Batch, i int, op engine.Op, ro
 func forEachEarlierPutInRange(b *engine.Batch, i int, op engine.Op, fn func(key, value []byte) (bool, error)) error {
 	return b.ForEachOp(func(p engine.Op) error {
 		i--
-		if i < 0 || p.Kind != engine.OpPut || p.Space != op.Space ||
-			string(p.Key) < string(op.Key) || (op.RangeEnd != nil && string(p.Key) >= string(op.RangeEnd)) {
+		if i < 0 || p.Kind != engine.OpPut || p.Space != op.Space {
+			return nil
+		}
+		pastEnd := op.RangeEnd != nil && string(p.Key) >= string(op.RangeEnd)
+		if string(p.Key) < string(op.Key) || pastEnd {
 			return nil
 		}
 		_, err := fn(p.Key, p.Value)

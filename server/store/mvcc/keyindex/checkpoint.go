@@ -113,7 +113,8 @@ func newCheckpointBlockWriter(w io.Writer) *checkpointBlockWriter {
 }
 
 func (w *checkpointBlockWriter) resetBlock() {
-	w.currentBlock, w.lastKey = append(w.currentBlock[:0], make([]byte, blockHeaderBytes)...), w.lastKey[:0]
+	w.currentBlock = append(w.currentBlock[:0], make([]byte, blockHeaderBytes)...)
+	w.lastKey = w.lastKey[:0]
 }
 
 func (w *checkpointBlockWriter) writeKey(k *checkpointEntry) error {

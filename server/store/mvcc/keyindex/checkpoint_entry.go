@@ -93,16 +93,22 @@ type checkpointEntryDecoder struct {
 func (d *checkpointEntryDecoder) readEntry(k *checkpointEntry, first bool) {
 	shared := d.readLength(len(k.key))
 	rest := d.readN(d.readLength(len(d.remaining)))
-	d.failed = d.failed || !first && bytes.Compare(k.key[shared:], rest) >= 0
+	if !d.failed && !first && bytes.Compare(k.key[shared:], rest) >= 0 {
+		d.failed = true
+	}
 	k.key = append(k.key[:shared], rest...)
 	flags := d.readByte()
 	k.newestRev = Revision{Main: d.readInt64(), Tombstone: flags&entryFlagTombstone != 0}
-	k.createRev, k.version, k.lease, k.olderRevs = 0, 0, 0, k.olderRevs[:0]
+	k.createRev = 0
+	k.version = 0
+	k.lease = 0
+	k.olderRevs = k.olderRevs[:0]
 	if flags&entryFlagHasSubRev != 0 {
 		k.newestRev.Sub = d.readSubRev()
 	}
 	if !k.newestRev.Tombstone {
-		k.createRev, k.version = k.newestRev.Main-int64(d.readUvarint()), int64(d.readUvarint())
+		k.createRev = k.newestRev.Main - int64(d.readUvarint())
+		k.version = int64(d.readUvarint())
 		k.newestRev.RowBytes = uint32(d.readLength(math.MaxInt32))
 	}
 	if flags&entryFlagHasLease != 0 {
@@ -117,7 +123,8 @@ func (d *checkpointEntryDecoder) readEntry(k *checkpointEntry, first bool) {
 func (d *checkpointEntryDecoder) readOlderRevisions(k *checkpointEntry) {
 	newer := k.newestRev
 	for n := d.readLength(len(d.remaining)); n > 0 && !d.failed; n-- {
-		back, sub := d.readInt64(), d.readInt64()
+		back := d.readInt64()
+		sub := d.readInt64()
 		at := Revision{Main: newer.Main - back, Sub: uint32(sub >> 1), Tombstone: sub&1 != 0}
 		if !at.Tombstone {
 			at.RowBytes = uint32(d.readLength(math.MaxInt32))
@@ -136,7 +143,8 @@ func (d *checkpointEntryDecoder) readUvarint() uint64 {
 	}
 	v, n := binary.Uvarint(d.remaining)
 	if n <= 0 {
-		d.failed, d.remaining = true, nil
+		d.failed = true
+		d.remaining = nil
 		return 0
 	}
 	d.remaining = d.remaining[n:]

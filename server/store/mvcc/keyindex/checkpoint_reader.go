@@ -107,7 +107,8 @@ func (r *checkpointReader) readBlock() (done bool, err error) {
 	if _, err := io.ReadFull(r.input, head[:]); err != nil {
 		return false, err
 	}
-	size, crc := binary.LittleEndian.Uint32(head[:]), binary.LittleEndian.Uint32(head[4:])
+	size := binary.LittleEndian.Uint32(head[:])
+	crc := binary.LittleEndian.Uint32(head[4:])
 	if size == 0 {
 		return true, r.verifyTrailer(crc)
 	}
@@ -154,8 +155,9 @@ func (r *checkpointReader) readKey(d *checkpointEntryDecoder) bool {
 	k := &r.currentEntry
 	d.readEntry(k, r.readKeyCount == 0)
 	at := k.newestRev
-	if d.failed || at.Main > r.header.Revision || k.createRev < 0 || k.createRev > at.Main || k.version < 0 ||
-		at.Tombstone && k.lease != 0 {
+	invalidRevisions := at.Main > r.header.Revision || k.createRev < 0 || k.createRev > at.Main
+	isLeasedTombstone := at.Tombstone && k.lease != 0
+	if d.failed || invalidRevisions || k.version < 0 || isLeasedTombstone {
 		return false
 	}
 	id := r.index.newRecordFromCheckpointEntry(k)

@@ -71,7 +71,8 @@ func (m *CheckpointWriter) encodeKey(x *Index, id KeyID, n int) int {
 			m.LastRequiredRev = max(m.LastRequiredRev, newest)
 		}
 		m.Header.keyCount++
-		m.remainingOlderRevCount, m.lastEncodedMainRev = count-1, m.currentEntry.newestRev.Main
+		m.remainingOlderRevCount = count - 1
+		m.lastEncodedMainRev = m.currentEntry.newestRev.Main
 		m.encodedKeys = m.blockWriter.appendKeyHeader(m.encodedKeys, &m.currentEntry, m.remainingOlderRevCount)
 	}
 	older := x.keyTable.encodedOlderRevisions(x.record(id))
@@ -119,8 +120,11 @@ func (x *Index) fillEntryAtRevision(id KeyID, rev int64, k *checkpointEntry) int
 	if n == 0 {
 		return 0
 	}
-	k.key, k.newestRev = x.keyTable.appendKey(k.key[:0], id), x.keyTable.nthRevision(r, n-1)
-	k.createRev, k.version, k.lease = 0, 0, 0
+	k.key = x.keyTable.appendKey(k.key[:0], id)
+	k.newestRev = x.keyTable.nthRevision(r, n-1)
+	k.createRev = 0
+	k.version = 0
+	k.lease = 0
 	switch {
 	case n == x.keyTable.revisionCount(r):
 		if k.lease = x.Lease(id); r.isLive() {
@@ -130,7 +134,8 @@ func (x *Index) fillEntryAtRevision(id KeyID, rev int64, k *checkpointEntry) int
 		// The index keeps the create revision and version only for a key's latest revision, which is newer
 		// than this checkpoint. Write dummy values; they are overwritten when the newer revision is replayed
 		// after loading the checkpoint.
-		k.createRev, k.version = k.newestRev.Main, 1
+		k.createRev = k.newestRev.Main
+		k.version = 1
 	}
 	return n
 }

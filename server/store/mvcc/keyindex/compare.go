@@ -19,7 +19,8 @@ func (x *Index) CompareAfterCompaction(y *Index, rev int64) error {
 		}
 		return true
 	})
-	n, err := 0, error(nil)
+	n := 0
+	var err error
 	x.Ascend(nil, nil, func(id KeyID, live bool) bool {
 		if x.survivingRevisions(id, rev) == 0 {
 			return true
@@ -48,12 +49,16 @@ func (x *Index) survivingRevisions(id KeyID, rev int64) int {
 // isKeyStateEqual reports whether a key has the same bytes, lease and revisions in x and y after a compaction
 // to rev.
 func (x *Index) isKeyStateEqual(id KeyID, y *Index, other KeyID, rev int64) bool {
-	a, b, n := x.record(id), y.record(other), x.survivingRevisions(id, rev)
+	a := x.record(id)
+	b := y.record(other)
+	n := x.survivingRevisions(id, rev)
 	if !x.keyTable.keyEquals(id, y.AppendKey(nil, other)) || x.Lease(id) != y.Lease(other) || n != y.survivingRevisions(other, rev) {
 		return false
 	}
 	created, version := x.keyTable.createRevAndVersion(a)
-	if c, v := y.keyTable.createRevAndVersion(b); a.isLive() && (created != c || version != v) {
+	c, v := y.keyTable.createRevAndVersion(b)
+	sameVersion := created == c && version == v
+	if a.isLive() && !sameVersion {
 		return false
 	}
 	for ; n > 0; n-- {

@@ -88,15 +88,18 @@ func (x *Index) addToHashTable(id KeyID, r *keyRecord, h uint64) {
 
 func (x *Index) prependToChain(id KeyID, r *keyRecord, h uint64) {
 	first := x.hashTable.chainHeadForHash(h)
-	r.nextInBucket, *first = *first, newBucketEntry(id, h)
+	r.nextInBucket = *first
+	*first = newBucketEntry(id, h)
 }
 
 // splitBucket adds a bucket and moves the records that now hash to it.
 func (x *Index) splitBucket() {
 	t := &x.hashTable
-	from, to := t.nextBucketToSplit(), t.bucketCount
+	from := t.nextBucketToSplit()
+	to := t.bucketCount
 	t.addBucket()
-	stay, move := t.chainHeadForBucket(from), t.chainHeadForBucket(to)
+	stay := t.chainHeadForBucket(from)
+	move := t.chainHeadForBucket(to)
 	for link := *stay; link != 0; {
 		id := KeyID(link & bucketEntryKeyIDMask)
 		r := x.record(id)

@@ -23,7 +23,10 @@ type Revision struct {
 
 // Before reports whether a is older than b.
 func (a Revision) Before(b Revision) bool {
-	return a.Main < b.Main || a.Main == b.Main && a.Sub < b.Sub
+	if a.Main != b.Main {
+		return a.Main < b.Main
+	}
+	return a.Sub < b.Sub
 }
 
 // Compare orders revisions from the oldest to the newest.

@@ -84,7 +84,8 @@ func (t *keyTable) releasePrefix(p arenaRef) {
 // bytes of the key.
 func (t *keyTable) prefixRefAndSuffix(r *keyRecord) (p arenaRef, rest []byte) {
 	b := t.arena.bytesToChunkEnd(r.keyRef)
-	v, n := uint64(b[0]), 1
+	v := uint64(b[0])
+	n := 1
 	if v >= 0x80 {
 		v, n = binary.Uvarint(b)
 	}
@@ -200,7 +201,8 @@ func (t *keyTable) sharePrefix(ids []KeyID, skip int) {
 		if t.bytesSavedBySharedPrefix(id, skip) <= 0 {
 			continue
 		}
-		key, r := t.keyBytes(id), t.record(id)
+		key := t.keyBytes(id)
+		r := t.record(id)
 		t.freeKeyBytes(r)
 		t.storeKeyBytes(r, key, p)
 	}
@@ -241,7 +243,9 @@ func (s *sortedKeyBuffer) add(id KeyID, key []byte) {
 }
 
 func (s *sortedKeyBuffer) reset() {
-	s.ids, s.concatenatedKeys, s.keyEndOffsets = s.ids[:0], s.concatenatedKeys[:0], s.keyEndOffsets[:0]
+	s.ids = s.ids[:0]
+	s.concatenatedKeys = s.concatenatedKeys[:0]
+	s.keyEndOffsets = s.keyEndOffsets[:0]
 }
 
 func (s *sortedKeyBuffer) key(i int) []byte {

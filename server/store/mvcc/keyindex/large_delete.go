@@ -63,7 +63,8 @@ func (x *Index) ResumeLargeDelete(d LargeDelete) (keys int) {
 		switch {
 		case r.newestRevision().Before(d.FirstTombstoneRev):
 			if live && x.matchesDeleteLeaseFilter(&d, id) {
-				ids, pending = append(ids, id), append(pending, id)
+				ids = append(ids, id)
+				pending = append(pending, id)
 			}
 		case x.wasDeletedBy(&d, r):
 			ids = append(ids, id)
@@ -156,8 +157,13 @@ func (x *Index) pendingDeleteForKey(id KeyID) *pendingDelete {
 	}
 	newest := x.record(id).newestRevision()
 	for _, d := range x.pendingDeletes {
-		if newest.Before(d.FirstTombstoneRev) && x.matchesDeleteLeaseFilter(&d.LargeDelete, id) &&
-			x.keyTable.compareKey(id, d.FromKey) >= 0 && (d.ToKey == nil || x.keyTable.compareKey(id, d.ToKey) < 0) {
+		if !newest.Before(d.FirstTombstoneRev) || !x.matchesDeleteLeaseFilter(&d.LargeDelete, id) {
+			continue
+		}
+		if x.keyTable.compareKey(id, d.FromKey) < 0 {
+			continue
+		}
+		if d.ToKey == nil || x.keyTable.compareKey(id, d.ToKey) < 0 {
 			return d
 		}
 	}

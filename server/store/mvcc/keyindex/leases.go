@@ -27,7 +27,8 @@ func (t *leaseTable) get(id KeyID) int64 {
 }
 
 func (t *leaseTable) set(id KeyID, lease int64) {
-	was, i := t.get(id), int(id/keysPerLeasePage)
+	was := t.get(id)
+	i := int(id / keysPerLeasePage)
 	if was == lease {
 		return
 	}

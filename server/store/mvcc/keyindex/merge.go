@@ -47,10 +47,13 @@ func (m *sortedRunMerger) nextEntry() (*checkpointEntry, error) {
 	if len(m.cursorHeap) == 0 {
 		return nil, nil
 	}
-	k, top := &m.currentEntry, &m.cursorHeap[0].nextEntry
-	key, older := append(k.key[:0], top.key...), append(k.olderRevs[:0], top.olderRevs...)
+	k := &m.currentEntry
+	top := &m.cursorHeap[0].nextEntry
+	key := append(k.key[:0], top.key...)
+	older := append(k.olderRevs[:0], top.olderRevs...)
 	*k = *top
-	k.key, k.olderRevs = key, older
+	k.key = key
+	k.olderRevs = older
 	if err := m.advanceTopCursor(); err != nil {
 		return nil, err
 	}
@@ -69,7 +72,8 @@ func (m *sortedRunMerger) advanceTopCursor() error {
 	r := m.cursorHeap[0]
 	if len(r.decoder.remaining) == 0 {
 		n := len(m.cursorHeap) - 1
-		m.cursorHeap[0], m.cursorHeap = m.cursorHeap[n], m.cursorHeap[:n]
+		m.cursorHeap[0] = m.cursorHeap[n]
+		m.cursorHeap = m.cursorHeap[:n]
 	} else if r.decoder.readEntry(&r.nextEntry, false); r.decoder.failed {
 		return errCorruptRun
 	}
@@ -97,5 +101,8 @@ func (m *sortedRunMerger) siftDown(i int) {
 // sortsBefore reports whether r sorts before o in the heap.
 func (r *sortedRunCursor) sortsBefore(o *sortedRunCursor) bool {
 	c := bytes.Compare(r.nextEntry.key, o.nextEntry.key)
-	return c < 0 || c == 0 && r.runNumber > o.runNumber
+	if c != 0 {
+		return c < 0
+	}
+	return r.runNumber > o.runNumber
 }

@@ -112,7 +112,8 @@ func (t *bPlusTree) replaceSlotKey(k *nodeKeys, i int, id KeyID) {
 	}
 	key := t.keyTable.keyBytes(id)
 	t.shortenCommonPrefix(k, key, 0)
-	k.keyIDs[i], k.abbreviatedKeys[i] = id, abbreviateKey(key, int(k.commonPrefixLen))
+	k.keyIDs[i] = id
+	k.abbreviatedKeys[i] = abbreviateKey(key, int(k.commonPrefixLen))
 }
 
 // insertSlot inserts a key at position i of a node that is not full. p optionally refers to a shared key
@@ -124,7 +125,8 @@ func (t *bPlusTree) insertSlot(k *nodeKeys, i int, id KeyID, key []byte, p arena
 	t.shortenCommonPrefix(k, key, p)
 	copy(k.keyIDs[i+1:k.keyCount+1], k.keyIDs[i:k.keyCount])
 	copy(k.abbreviatedKeys[i+1:k.keyCount+1], k.abbreviatedKeys[i:k.keyCount])
-	k.keyIDs[i], k.abbreviatedKeys[i] = id, abbreviateKey(key, int(k.commonPrefixLen))
+	k.keyIDs[i] = id
+	k.abbreviatedKeys[i] = abbreviateKey(key, int(k.commonPrefixLen))
 	k.keyCount++
 }
 

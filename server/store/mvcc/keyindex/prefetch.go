@@ -13,7 +13,8 @@ func (x *Index) Prefetch(keys [][]byte) (read uint32) {
 	var tags, links [MaxPrefetchKeys]uint32
 	for i, key := range keys {
 		h := x.hashKey(key)
-		tags[i], links[i] = hashTagBits(h), *x.hashTable.chainHeadForHash(h)
+		tags[i] = hashTagBits(h)
+		links[i] = *x.hashTable.chainHeadForHash(h)
 	}
 	var records [MaxPrefetchKeys]*keyRecord
 	for i := range keys {

@@ -50,8 +50,10 @@ func (r *keyRecord) newestRevision() Revision {
 func (r *keyRecord) isLive() bool { return r.newestSubRev&tombstoneBit == 0 }
 
 func (r *keyRecord) setNewestRevision(at Revision) {
-	r.newestMainLow, r.newestMainHigh = uint32(at.Main), uint32(at.Main>>32)
-	r.newestSubRev, r.newestRowBytes = at.subWithTombstoneBit(), at.RowBytes
+	r.newestMainLow = uint32(at.Main)
+	r.newestMainHigh = uint32(at.Main >> 32)
+	r.newestSubRev = at.subWithTombstoneBit()
+	r.newestRowBytes = at.RowBytes
 }
 
 // subWithTombstoneBit returns the sub revision combined with tombstoneBit.
@@ -136,7 +138,9 @@ func (t *keyTable) removeOldestRevisions(r *keyRecord, n int) {
 	}
 	left := t.olderRevisionCount(r) - n
 	created, version := t.createRevAndVersion(r)
-	if left == 0 && (!r.isLive() || created == r.newestMainRev() && version == 1) {
+	isFirstVersion := created == r.newestMainRev() && version == 1
+	needsVersion := r.isLive() && !isFirstVersion
+	if left == 0 && !needsVersion {
 		t.freeHistory(r)
 		return
 	}

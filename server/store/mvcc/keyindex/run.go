@@ -56,7 +56,8 @@ func (r *sortRun) sortAndEncode(b []byte) []byte {
 		}
 		r.fillCheckpointEntry(rest[:n], &k)
 		b = k.appendTo(b, last)
-		last, rest = k.key, rest[n:]
+		last = k.key
+		rest = rest[n:]
 	}
 	return b
 }
@@ -64,11 +65,17 @@ func (r *sortRun) sortAndEncode(b []byte) []byte {
 // fillCheckpointEntry fills the checkpoint entry k from items, which are all rows of one key, oldest first.
 func (r *sortRun) fillCheckpointEntry(items []sortItem, k *checkpointEntry) {
 	newest := &r.rows[items[len(items)-1].rowIndex]
-	k.newestRev, k.createRev, k.version, k.lease = newest.revision, newest.createRev, newest.version, newest.lease
+	k.newestRev = newest.revision
+	k.createRev = newest.createRev
+	k.version = newest.version
+	k.lease = newest.lease
 	k.olderRevs = k.olderRevs[:0]
 	for i := len(items) - 2; i >= 0; i-- {
 		k.olderRevs = append(k.olderRevs, r.rows[items[i].rowIndex].revision)
 	}
 }
 
-func (r *sortRun) reset() { r.rows, r.concatenatedKeys = r.rows[:0], r.concatenatedKeys[:0] }
+func (r *sortRun) reset() {
+	r.rows = r.rows[:0]
+	r.concatenatedKeys = r.concatenatedKeys[:0]
+}

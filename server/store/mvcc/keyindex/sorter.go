@@ -46,7 +46,8 @@ func (s *RevisionSorter) Finish() {
 	if len(s.currentRun.rows) > 0 {
 		s.finishCurrentRun()
 	}
-	s.currentRun, s.scratch = sortRun{}, nil
+	s.currentRun = sortRun{}
+	s.scratch = nil
 }
 
 // WriteCheckpointFromSorters merges the revisions of several sorters into an index checkpoint, and writes the

@@ -97,7 +97,8 @@ func (t *bPlusTree) publish() { t.batchNumber++ }
 func (t *bPlusTree) mutableLeaf(node uint32) *leafNode {
 	l := t.leaves.at(node)
 	if l.lastModifiedBatch != t.batchNumber {
-		l.publishedLiveKeyMask, l.lastModifiedBatch = l.liveKeyMask, t.batchNumber
+		l.publishedLiveKeyMask = l.liveKeyMask
+		l.lastModifiedBatch = t.batchNumber
 	}
 	return l
 }
@@ -106,7 +107,8 @@ func (t *bPlusTree) mutableLeaf(node uint32) *leafNode {
 func (t *bPlusTree) mutableBranch(node uint32) *branchNode {
 	b := t.branches.at(node)
 	if b.lastModifiedBatch != t.batchNumber {
-		b.publishedLiveKeyCounts, b.lastModifiedBatch = b.liveKeyCounts, t.batchNumber
+		b.publishedLiveKeyCounts = b.liveKeyCounts
+		b.lastModifiedBatch = t.batchNumber
 	}
 	return b
 }

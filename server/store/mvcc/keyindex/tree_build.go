@@ -17,7 +17,8 @@ func (b *treeBuilder) addKey(id KeyID, live bool) {
 		if b.currentLeaf != nil {
 			node = b.tree.leaves.allocate()
 		}
-		b.levelNodeIDs, b.currentLeaf = append(b.levelNodeIDs, node), b.tree.leaves.at(node)
+		b.levelNodeIDs = append(b.levelNodeIDs, node)
+		b.currentLeaf = b.tree.leaves.at(node)
 	}
 	l := b.currentLeaf
 	l.keyIDs[l.keyCount] = id
@@ -58,8 +59,9 @@ func (b *treeBuilder) buildBranchLevels() {
 // fillBranch sets the children of an empty branch node. Each child must be a subtree of height t.height.
 func (t *bPlusTree) fillBranch(b *branchNode, children []uint32) {
 	for i, child := range children {
-		b.childNodeIDs[i], b.liveKeyCounts[i], b.keyIDs[i] =
-			child, t.countLiveKeysInSubtree(child, t.height, includeStagedChanges), t.firstKeyInSubtree(child, t.height)
+		b.childNodeIDs[i] = child
+		b.liveKeyCounts[i] = t.countLiveKeysInSubtree(child, t.height, includeStagedChanges)
+		b.keyIDs[i] = t.firstKeyInSubtree(child, t.height)
 	}
 	b.keyCount = int32(len(children))
 	t.setCommonPrefixLen(&b.nodeKeys, t.computeCommonPrefixLen(&b.nodeKeys))

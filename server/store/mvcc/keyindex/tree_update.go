@@ -93,7 +93,9 @@ func (t *bPlusTree) moveKeysToLeftSibling(b *branchNode, i int, key []byte) bool
 	l.appendLiveKeyFlags(r)
 	t.appendSiblingKeys(&l.nodeKeys, &r.nodeKeys)
 	t.setLeafPrefix(l, t.firstKeyPrefixRef(l)) // required, because appendSiblingKeys may have changed the common prefix of the leaf's keys
-	r.nodeKeys, r.liveKeyMask, r.publishedLiveKeyMask = rest.nodeKeys, rest.liveKeyMask, rest.publishedLiveKeyMask
+	r.nodeKeys = rest.nodeKeys
+	r.liveKeyMask = rest.liveKeyMask
+	r.publishedLiveKeyMask = rest.publishedLiveKeyMask
 	t.chooseLeafPrefix(r, r.sharedPrefixRef)
 	t.refreshChildSummary(b, i-1, 0)
 	t.refreshChildSummary(b, i, 0)
@@ -171,7 +173,8 @@ func (l *leafNode) removeKeyAt(i int) {
 // moveLiveKeyFlagsTo moves the live/deleted flags of the keys at position i and above from leaf l to the empty
 // leaf r.
 func (l *leafNode) moveLiveKeyFlagsTo(i int, r *leafNode) {
-	r.liveKeyMask, r.publishedLiveKeyMask = l.liveKeyMask>>i, l.publishedLiveKeyMask>>i
+	r.liveKeyMask = l.liveKeyMask >> i
+	r.publishedLiveKeyMask = l.publishedLiveKeyMask >> i
 	l.liveKeyMask &= 1<<i - 1
 	l.publishedLiveKeyMask &= 1<<i - 1
 }
@@ -200,7 +203,8 @@ func (t *bPlusTree) insertChild(node uint32, i int, child uint32, height int) (u
 	t.extendCommonPrefix(&b.nodeKeys)
 	t.extendCommonPrefix(&r.nodeKeys)
 	if i >= keep {
-		b, i = r, i-keep
+		b = r
+		i -= keep
 	}
 	t.addChild(b, i, child, height)
 	return right, true
@@ -230,7 +234,8 @@ func (t *bPlusTree) remove(key []byte) {
 	left := t.removeFromSubtree(t.rootNodeID, t.height, key)
 	if left == 0 && t.height > 0 {
 		t.branches.release(t.rootNodeID)
-		t.rootNodeID, t.height = t.leaves.allocate(), 0
+		t.rootNodeID = t.leaves.allocate()
+		t.height = 0
 	}
 	for t.height > 0 && t.branches.at(t.rootNodeID).keyCount == 1 {
 		only := t.branches.at(t.rootNodeID).childNodeIDs[0]
