@@ -72,7 +72,10 @@ func (c *seenPeers) copyPeerURLsByID() map[uint64][]string {
 // calls stopIfPeerUnknown to detect data loss, unless this member is still catching up and may not know all
 // members yet.
 func (n *Node) recordPeerRequest(id uint64, urls []string) {
-	if n.seenPeers.add(id, urls) && (n.bootstrapIdentity != nil || n.firstGroupDriver.IsCaughtUp()) {
+	if isFirstRequest := n.seenPeers.add(id, urls); !isFirstRequest {
+		return
+	}
+	if n.bootstrapIdentity != nil || n.firstGroupDriver.IsCaughtUp() {
 		n.stopIfPeerUnknown(id)
 	}
 }
@@ -81,7 +84,8 @@ func (n *Node) recordPeerRequest(id uint64, urls []string) {
 // once it is clear that the member has not run before, and stops the member if it has run before and lost its
 // data.
 func (n *Node) joinRaftAfterDataLossCheck(ctx context.Context, dialer peer.Dialer) {
-	term, err := uint64(0), error(nil)
+	term := uint64(0)
+	var err error
 	if len(n.bootstrapIdentity.InitialMembers) == 1 {
 		n.waitForOldPeers(ctx, dialer)
 	} else {
@@ -147,7 +151,8 @@ func (n *Node) waitUntilPeersConfirmFirstStart(ctx context.Context, dialer peer.
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() { cancel(); q.requestsWG.Wait() }()
-	poll, report := time.NewTicker(admissionPollInterval), time.NewTicker(admissionLogInterval)
+	poll := time.NewTicker(admissionPollInterval)
+	report := time.NewTicker(admissionLogInterval)
 	defer poll.Stop()
 	defer report.Stop()
 	q.pollPeers(ctx)
@@ -228,7 +233,8 @@ func (q *priorStartChecker) handleReply(r peerClusterInfoReply) (done bool, err 
 // recordResponse validates a peer's response and passes it to admissionDecider, which decides whether this
 // member may participate in Raft. from is the ID of the member that the request was sent to.
 func (q *priorStartChecker) recordResponse(from uint64, info peer.ClusterInfo) error {
-	clusterID, self := q.node.bootstrapIdentity.ClusterID, strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
+	clusterID := q.node.bootstrapIdentity.ClusterID
+	self := strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
 	// Restoring a cluster from a snapshot changes its ID, but the ID still has a part that depends only on
 	// --initial-cluster and --initial-cluster-token. Compare only that part, so that a restored peer is
 	// recognized as a member of the same cluster.
@@ -242,7 +248,8 @@ func (q *priorStartChecker) recordResponse(from uint64, info peer.ClusterInfo) e
 		if err != nil || responder.MemberID == self {
 			return fmt.Errorf("unexpected member %q responded at this URL", responder.MemberID)
 		}
-		from, a = id, admission.Response{
+		from = id
+		a = admission.Response{
 			HasEmptyLog: responder.HasEmptyLog, IsLeader: responder.IsLeader, Term: responder.Term, RequesterWasRemoved: true,
 		}
 	}
@@ -251,7 +258,8 @@ func (q *priorStartChecker) recordResponse(from uint64, info peer.ClusterInfo) e
 			a.VoterCount++
 		}
 		if m.ID == self {
-			a.RequesterWasRemoved, a.RequesterHasStarted = false, m.HasStarted || m.Name != ""
+			a.RequesterWasRemoved = false
+			a.RequesterHasStarted = m.HasStarted || m.Name != ""
 		} else if id, err := strconv.ParseUint(m.ID, 16, 64); err == nil {
 			q.addPeerURLs(id, m.PeerURLs)
 		}
@@ -265,7 +273,8 @@ func (q *priorStartChecker) logUnresponsivePeers() {
 	var missing []string
 	for id, urls := range q.peerURLsByID {
 		err, polled := q.lastErrByMemberID[id]
-		if id == q.node.bootstrapIdentity.MemberID || polled && err == nil {
+		responded := polled && err == nil
+		if id == q.node.bootstrapIdentity.MemberID || responded {
 			continue
 		}
 		if err == nil {

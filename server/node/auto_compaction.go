@@ -37,7 +37,8 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 	for {
 		changed := n.raftGroups.KeyspacesChanged()
 		seen := map[state.KeyspaceID]*revisionHistory{}
-		now, wait := time.Now(), maxCompactionCheckInterval
+		now := time.Now()
+		wait := maxCompactionCheckInterval
 		for _, k := range n.readyKeyspaces() {
 			switch k.Keyspace().Availability() {
 			case state.Absent, state.Reloading, state.Forwarding, state.Fenced:
@@ -92,7 +93,8 @@ func (n *Node) isAutoCompacted(k *state.KeyspaceInfo) bool {
 
 // compactIfDue compacts a keyspace up to the revision that its retention policy allows.
 func (n *Node) compactIfDue(ctx context.Context, k keyspaceView, c config.CompactionPolicy, r *revisionHistory) {
-	now, rev := time.Now(), k.Keyspace().KV().Rev()
+	now := time.Now()
+	rev := k.Keyspace().KV().Rev()
 	target := rev - c.RetainedRevisions
 	if c.RetainedRevisions == 0 {
 		target = r.sampleAndFindCompactionRev(now, rev, c.RetentionPeriod)
@@ -142,15 +144,18 @@ type revisionHistory struct {
 // 0 if the history is still too short.
 func (r *revisionHistory) sampleAndFindCompactionRev(now time.Time, rev int64, period time.Duration) int64 {
 	if n := len(r.sampledRevisions); n == 0 || r.sampledRevisions[n-1] != rev {
-		r.sampleTimes, r.sampledRevisions = append(r.sampleTimes, now), append(r.sampledRevisions, rev)
+		r.sampleTimes = append(r.sampleTimes, now)
+		r.sampledRevisions = append(r.sampledRevisions, rev)
 	}
 	var target int64
 	keep := 0
 	for i, t := range r.sampleTimes {
 		if now.Sub(t) >= period {
-			target, keep = r.sampledRevisions[i], i
+			target = r.sampledRevisions[i]
+			keep = i
 		}
 	}
-	r.sampleTimes, r.sampledRevisions = r.sampleTimes[keep:], r.sampledRevisions[keep:]
+	r.sampleTimes = r.sampleTimes[keep:]
+	r.sampledRevisions = r.sampledRevisions[keep:]
 	return target
 }

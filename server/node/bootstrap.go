@@ -51,7 +51,8 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 	n.initialStateMachine = n.storage.FirstGroupStateMachine()
 	// Reload the metadata, which initialization or storage recovery may have changed.
 	m = n.dataDir.Metadata()
-	if ready && (m.StartCount == 0 || shouldForceNewCluster(n.cfg, m)) {
+	startsNewCluster := m.StartCount == 0 || shouldForceNewCluster(n.cfg, m)
+	if ready && startsNewCluster {
 		// The cluster was just restored from a snapshot or is being forced to a new cluster, so reset its
 		// start time.
 		m.ClusterStartUnixMillis = time.Now().UnixMilli()
@@ -128,5 +129,6 @@ func (n *Node) initializeDataDir(ctx context.Context, dialer peer.Dialer) error 
 // flag from an earlier recovery.
 func shouldForceNewCluster(c *config.Config, m datadir.MemberMetadata) bool {
 	newToken := c.ForceNewClusterToken != "" && c.ForceNewClusterToken != m.ForceNewClusterToken
-	return m.ForceNewClusterPending || c.ForceNewCluster || newToken && m.StartCount > 0
+	forceOnce := newToken && m.StartCount > 0
+	return m.ForceNewClusterPending || c.ForceNewCluster || forceOnce
 }

@@ -74,7 +74,11 @@ func shouldPurgeDeletedKeyspaceEarly(size engine.SpaceUsage, quotaBytes int64, i
 	}
 	// Deleted rows take a while to be reclaimed. Right after a purge the disk usage is therefore still high,
 	// and must not trigger another purge.
-	return sinceLastPurge >= spaceReclaimDelay && (isVolumeFull || quotaBytes >= 0 && size.QuotaUsageBytes() >= threshold)
+	if sinceLastPurge < spaceReclaimDelay {
+		return false
+	}
+	isNearQuota := quotaBytes >= 0 && size.QuotaUsageBytes() >= threshold
+	return isVolumeFull || isNearQuota
 }
 
 // anyKeyspacePurged reports whether a keyspace was purged between two listings of the soft-deleted keyspaces.

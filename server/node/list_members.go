@@ -33,7 +33,8 @@ type etcdMember struct {
 
 // serveEtcdMemberList returns this member's local view of the membership, as etcd does.
 func (n *Node) serveEtcdMemberList(w http.ResponseWriter) {
-	machine, members := n.firstGroupDriver.Machine(), []etcdMember{}
+	machine := n.firstGroupDriver.Machine()
+	members := []etcdMember{}
 	for _, m := range machine.Members() {
 		members = append(members, etcdMember{
 			ID: m.ID, PeerURLs: m.PeerURLs, IsLearner: m.Learner, Name: m.Name, ClientURLs: m.ClientURLs,

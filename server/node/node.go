@@ -107,7 +107,9 @@ func Start(ctx context.Context, c config.Config) (*Node, error) {
 	c.LogStartup(rpc.Version, rpc.EtcdVersion)
 	t.PeerDialer.SourceIP = c.PeerSourceAddress()
 	n := newNode(&c)
-	n.removedCh, n.readyCh, n.groupsChangedCh = make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
+	n.removedCh = make(chan struct{})
+	n.readyCh = make(chan struct{})
+	n.groupsChangedCh = make(chan struct{}, 1)
 	n.otherClusterCh = make(chan peer.OtherClusterRequest, maxQueuedOtherClusterRequests)
 	if err := n.start(ctx, t); err != nil {
 		n.recordIfCorrupt(err)
@@ -300,7 +302,8 @@ func (n *Node) shutDown(ctx context.Context) error {
 	if n.cancelBackground != nil {
 		n.cancelBackground()
 	}
-	transferred, at := n.transferLeadership(ctx), time.Now()
+	transferred := n.transferLeadership(ctx)
+	at := time.Now()
 	if n.servers != nil {
 		n.servers.Drain(requestDrainTimeout)
 	}
@@ -311,7 +314,9 @@ func (n *Node) shutDown(ctx context.Context) error {
 			time.Sleep(
 				time.Until(at.Add(shutdownForwardingHeartbeatTicks * time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond)))
 		}
-		if transferred, at = n.transferLeadership(ctx), time.Now(); !transferred {
+		transferred = n.transferLeadership(ctx)
+		at = time.Now()
+		if !transferred {
 			break
 		}
 	}

@@ -65,7 +65,8 @@ func (n *Node) mirrorNoSpaceAlarms(ctx context.Context, h *driver.Driver) {
 	if !h.Status().IsLeader() {
 		return
 	}
-	desired, actual := membersWithNoSpaceAlarm(n.firstGroupDriver.Machine()), membersWithNoSpaceAlarm(h.Machine())
+	desired := membersWithNoSpaceAlarm(n.firstGroupDriver.Machine())
+	actual := membersWithNoSpaceAlarm(h.Machine())
 	for _, id := range desired {
 		if !slices.Contains(actual, id) {
 			n.proposeNoSpaceAlarm(ctx, h, id, pb.AlarmRequest_ACTIVATE)

@@ -77,7 +77,8 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 		o.KeepAliveMinTime = defaultKeepAliveMinTime
 	}
 	if n.cfg.KeepAliveInterval > 0 && n.cfg.KeepAliveTimeout > 0 {
-		o.KeepAliveInterval, o.KeepAliveTimeout = n.cfg.KeepAliveInterval, n.cfg.KeepAliveTimeout
+		o.KeepAliveInterval = n.cfg.KeepAliveInterval
+		o.KeepAliveTimeout = n.cfg.KeepAliveTimeout
 	}
 	return o, err
 }

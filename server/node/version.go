@@ -27,7 +27,8 @@ func (n *Node) reconcileClusterVersion(ctx context.Context) {
 		if err := n.storage.RecordFeatureLevel(m.FeatureLevel()); err != nil {
 			n.cfg.Logger.Warn("failed to write the data directory's marker file", "error", err)
 		}
-		from, to := m.ClusterVersion(), desiredClusterVersion(m)
+		from := m.ClusterVersion()
+		to := desiredClusterVersion(m)
 		if from == "" || from == to || !n.firstGroupDriver.Status().IsLeader() {
 			// The version is unchanged, or this member is not the leader, or the cluster has no version yet
 			// (publishMemberAttributes sets the first one).

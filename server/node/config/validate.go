@@ -160,12 +160,13 @@ func (c *Config) validateSecurity() error {
 	if _, err := tlsutil.GetCipherSuites(c.CipherSuites); err != nil {
 		return fmt.Errorf("--cipher-suites=%s is not valid: %w; use Go's cipher suite names", strings.Join(c.CipherSuites, ","), err)
 	}
+	usesAutoTLS := c.ClientAutoTLS || c.PeerAutoTLS
 	switch {
 	case maxVersion != 0 && minVersion > maxVersion:
 		return invalidFlagError("tls-min-version", c.TLSMinVersion, "a version up to --tls-max-version="+c.TLSMaxVersion)
 	case minVersion == tls.VersionTLS13 && len(c.CipherSuites) > 0:
 		return errors.New("--cipher-suites cannot be combined with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
-	case c.SelfSignedCertValidityYears == 0 && (c.ClientAutoTLS || c.PeerAutoTLS):
+	case c.SelfSignedCertValidityYears == 0 && usesAutoTLS:
 		return invalidFlagError("self-signed-cert-validity", c.SelfSignedCertValidityYears, "1 year or more")
 	case len(c.PeerTLS.AllowedCNs) > 0 && len(c.PeerTLS.AllowedHostnames) > 0:
 		return errors.New("only one of --peer-cert-allowed-cn and --peer-cert-allowed-hostname is allowed")

@@ -71,7 +71,8 @@ func (c *Checker) RunInitialCheck(ctx context.Context) error {
 		return err
 	}
 	peers := c.fetchPeerHashes(ctx, local.HashRevision, time.Since(start))
-	agree, differ := []uint64{c.localMemberID}, []driver.PeerHash(nil)
+	agree := []uint64{c.localMemberID}
+	var differ []driver.PeerHash
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:

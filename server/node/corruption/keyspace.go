@@ -66,7 +66,9 @@ func (v keyspaceHashSource) PeerHashes(ctx context.Context, rev int64) []driver.
 			continue
 		}
 		late := errors.Is(h.Err, context.DeadlineExceeded)
-		if _, again := v.unresponsivePeers[h.MemberID]; h.Unresponsive || late && again {
+		_, again := v.unresponsivePeers[h.MemberID]
+		timedOutTwice := late && again
+		if h.Unresponsive || timedOutTwice {
 			v.unresponsivePeers[h.MemberID] = h.Err
 		} else if late {
 			v.unresponsivePeers[h.MemberID] = nil

@@ -71,7 +71,8 @@ func (s *Scrubber) Run(ctx context.Context) {
 		next := p
 		err := s.scrubNextFile(ctx, &next)
 		delay = scrubRetryDelay
-		if err != nil && (ctx.Err() != nil || errors.Is(err, engine.ErrClosed)) { // a Raft snapshot replaces the engine
+		interrupted := ctx.Err() != nil || errors.Is(err, engine.ErrClosed) // a Raft snapshot replaces the engine
+		if err != nil && interrupted {
 			continue
 		}
 		isCorrupt := errors.Is(err, engine.ErrCorrupt)
@@ -87,7 +88,9 @@ func (s *Scrubber) Run(ctx context.Context) {
 		} else if err != nil {
 			s.Observer.ScrubFailed()
 		}
-		p, delay, attempts = next, 0, 0
+		p = next
+		delay = 0
+		attempts = 0
 		if err := s.DataDir.WriteScrubProgress(p); err != nil {
 			s.Logger.Warn("failed to save the position of the scrub", "error", err)
 		}
@@ -98,7 +101,9 @@ func (s *Scrubber) Run(ctx context.Context) {
 // as needed.
 func (s *Scrubber) scrubNextFile(ctx context.Context, p *datadir.ScrubProgress) error {
 	if p.Group == 0 {
-		p.StartedAt, p.Group, p.BelowFile = time.Now(), state.FirstGroup, math.MaxUint64
+		p.StartedAt = time.Now()
+		p.Group = state.FirstGroup
+		p.BelowFile = math.MaxUint64
 	}
 	pause := func(readBytes int) error {
 		s.Observer.ScrubRead(readBytes)
@@ -110,7 +115,8 @@ func (s *Scrubber) scrubNextFile(ctx context.Context, p *datadir.ScrubProgress) 
 			continue
 		}
 		if id > p.Group {
-			p.Group, p.BelowFile = id, math.MaxUint64
+			p.Group = id
+			p.BelowFile = math.MaxUint64
 		}
 		number, err := engines[id].ScrubFile(p.BelowFile, pause)
 		if p.BelowFile = number; err != nil {

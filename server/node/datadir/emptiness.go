@@ -44,7 +44,11 @@ func (d *Dir) rejectUnrecognizedData() error {
 				"directory or to the correct one", d.path, n)
 		}
 		below := path.Join(d.path, n)
-		if inside, err := d.fs.List(below); err == nil && (slices.Contains(inside, markerFileName) || rejectEtcdDir(d.fs, below) != nil) {
+		inside, err := d.fs.List(below)
+		if err != nil {
+			continue
+		}
+		if slices.Contains(inside, markerFileName) || rejectEtcdDir(d.fs, below) != nil {
 			return exit.Errorf(exit.WrongDataDir,
 				"the data directory %s is empty, but its subdirectory %q is a data directory; set --data-dir to the correct one", d.path, n)
 		}

@@ -33,13 +33,14 @@ func (d *Dir) checkEtcdMemberDir() error {
 	}
 	p, err := d.readEtcdDBPlaceholder()
 	var problem string
+	expectsPlaceholder := m.EtcdDBPlaceholderID != "" && m.EtcdDBPlaceholderID != noEtcdDBPlaceholderID
 	switch {
 	case errors.Is(err, errNotEtcdDBPlaceholder):
 		problem = fmt.Sprintf("holds an etcd database, but %s. To serve that database, add the flag --convert-etcd-data and run: %s",
 			dataLocationHint, d.shellCommandToMoveDataAside())
 	case err != nil:
 		return fmt.Errorf("check the data directory: %w", err)
-	case p == nil && (m.EtcdDBPlaceholderID == "" || m.EtcdDBPlaceholderID == noEtcdDBPlaceholderID), p != nil && p.matchesMetadata(m):
+	case p == nil && !expectsPlaceholder, p != nil && p.matchesMetadata(m):
 		return nil
 	case p == nil:
 		problem = fmt.Sprintf("was removed, but %s. To wipe this member, run: %s", dataLocationHint,

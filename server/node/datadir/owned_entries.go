@@ -40,10 +40,12 @@ func (d *Dir) pathsCreatedByMember(name string) (paths []string, createdAll bool
 		createdAll = err == nil
 		for _, child := range children {
 			inside, ok := d.pathsCreatedByMember(path.Join(name, child))
-			paths, createdAll = append(paths, inside...), createdAll && ok
+			paths = append(paths, inside...)
+			createdAll = createdAll && ok
 		}
 	default:
-		createdAll = isDataEntry(name) || path.Dir(name) == tmpDirName && tmpFileNamePattern.MatchString(path.Base(name))
+		isTempFile := path.Dir(name) == tmpDirName && tmpFileNamePattern.MatchString(path.Base(name))
+		createdAll = isDataEntry(name) || isTempFile
 	}
 	if createdAll {
 		paths = append(paths, name)
@@ -56,9 +58,11 @@ func (d *Dir) pathsCreatedByMember(name string) (paths []string, createdAll bool
 func IsEmptyOrDataDir(owned, foreign []string) bool {
 	has := func(name string) bool { return slices.Contains(owned, name) }
 	hasEngine := slices.ContainsFunc(owned, isEngineDir)
-	if has(markerFileName) || has(walDirName) && hasEngine {
+	hasMemberData := has(walDirName) && hasEngine
+	if has(markerFileName) || hasMemberData {
 		return true
 	}
 	// Many unrelated directories have a log/ subdirectory, so it alone does not identify a data directory.
-	return !slices.ContainsFunc(foreign, makesDirNonEmpty) && (!has(walDirName) || has(lockFileName))
+	hasUnrelatedLogDir := has(walDirName) && !has(lockFileName)
+	return !slices.ContainsFunc(foreign, makesDirNonEmpty) && !hasUnrelatedLogDir
 }

@@ -64,7 +64,8 @@ func (p *etcdDBPlaceholder) matchesMetadata(m MemberMetadata) bool {
 	// The MARKER file records no ID for member/snap/db, because an earlier release wrote it or the first start was
 	// interrupted.
 	if m.EtcdDBPlaceholderID == "" {
-		return p.ID == "" || p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
+		sameMember := p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
+		return p.ID == "" || sameMember
 	}
 	return p.ID == m.EtcdDBPlaceholderID || p.PreviousID == m.EtcdDBPlaceholderID
 }

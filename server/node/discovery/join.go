@@ -120,7 +120,8 @@ func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, e
 		if !slices.Equal(urls, own) {
 			continue
 		}
-		if m.Name != "" || m.HasStarted && !canRejoinWithoutData(m, info.Members) {
+		needsItsData := m.HasStarted && !canRejoinWithoutData(m, info.Members)
+		if m.Name != "" || needsItsData {
 			return MemberIdentity{}, DataLostError(c, m.ID)
 		}
 		cluster, err1 := strconv.ParseUint(info.ClusterID, 16, 64)

@@ -117,7 +117,8 @@ func (r *discoveryClient) readState(ctx context.Context) (view discoveryState, e
 		}
 		kvs := resp.Kvs
 		slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
-		view.registeredMembers, view.rev = nil, resp.Header.Revision
+		view.registeredMembers = nil
+		view.rev = resp.Header.Revision
 		for i, kv := range kvs {
 			if i >= view.expectedClusterSize {
 				break
@@ -125,7 +126,8 @@ func (r *discoveryClient) readState(ctx context.Context) (view discoveryState, e
 			view.registeredMembers = append(view.registeredMembers, strings.TrimSpace(string(kv.Value)))
 		}
 		own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == r.localMemberKey })
-		if own >= view.expectedClusterSize || own < 0 && len(kvs) >= view.expectedClusterSize {
+		filledByOthers := own < 0 && len(kvs) >= view.expectedClusterSize
+		if own >= view.expectedClusterSize || filledByOthers {
 			return errFullCluster
 		}
 		return nil

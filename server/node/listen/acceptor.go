@@ -90,7 +90,9 @@ func (a *tlsAcceptor) handshake(conn net.Conn) {
 		return
 	}
 	queue := a.http1Conns
-	if queue == nil || a.http2Conns != nil && t.ConnectionState().NegotiatedProtocol == protoHTTP2 {
+	servesBoth := queue != nil && a.http2Conns != nil
+	choseHTTP2 := servesBoth && t.ConnectionState().NegotiatedProtocol == protoHTTP2
+	if queue == nil || choseHTTP2 {
 		queue = a.http2Conns
 	}
 	queue.enqueue(t)

@@ -51,7 +51,8 @@ func (a *caBundle) reload() error {
 	if !pool.AppendCertsFromPEM(text) {
 		return fmt.Errorf("%s: %w", a.filePath, errors.New("no PEM certificate found"))
 	}
-	a.loadedPEM, a.certPool = text, pool
+	a.loadedPEM = text
+	a.certPool = pool
 	return nil
 }
 
@@ -83,7 +84,10 @@ func (a *caBundle) isTrustedClientCert(certs []*x509.Certificate) bool {
 		o.Intermediates.AddCert(c)
 	}
 	chains, err := certs[0].Verify(o)
-	return err == nil && (a.verifyAllowedNames == nil || a.verifyAllowedNames(nil, chains) == nil)
+	if err != nil {
+		return false
+	}
+	return a.verifyAllowedNames == nil || a.verifyAllowedNames(nil, chains) == nil
 }
 
 // appendToCertPool returns a copy of pool with the bundle's current CAs added. If the bundle is nil, it returns pool
@@ -118,7 +122,8 @@ func newServerTLSConfig(
 	c.NextProtos = protos
 	c.VerifyConnection = checkCRL
 	trusted, err := loadCABundle(info.TrustedCAFile, log)
-	if err != nil || trusted == nil && adminCAs == nil {
+	hasCAs := trusted != nil || adminCAs != nil
+	if err != nil || !hasCAs {
 		return c, err
 	}
 	fallbackCAs := x509.NewCertPool() // These CAs are trusted if no CA file is configured.
@@ -127,7 +132,8 @@ func newServerTLSConfig(
 		// it later. So the handshake requests a certificate but must not verify it, or it would reject
 		// ordinary clients that present a certificate from another CA.
 		adminCAs.verifyAllowedNames = c.VerifyPeerCertificate
-		c.ClientAuth, c.VerifyPeerCertificate = tls.RequestClientCert, nil
+		c.ClientAuth = tls.RequestClientCert
+		c.VerifyPeerCertificate = nil
 		// Disable session resumption, because a resumed session would reuse the client certificate of the original
 		// session.
 		c.SessionTicketsDisabled = true
@@ -137,11 +143,13 @@ func newServerTLSConfig(
 		}
 	}
 	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		current, pool := c.Clone(), fallbackCAs
+		current := c.Clone()
+		pool := fallbackCAs
 		if trusted != nil {
 			pool = trusted.currentPool()
 		}
-		current.GetConfigForClient, current.ClientCAs = nil, adminCAs.appendToCertPool(pool)
+		current.GetConfigForClient = nil
+		current.ClientCAs = adminCAs.appendToCertPool(pool)
 		return current, nil
 	}
 	return c, nil

@@ -59,7 +59,9 @@ func withKeyspaceCAs(c *tls.Config, keyspaceCAs func(serverName string) *x509.Ce
 		}
 		own := current.Clone()
 		own.GetConfigForClient = nil
-		own.ClientAuth, own.ClientCAs, own.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, pool, true
+		own.ClientAuth = tls.RequireAndVerifyClientCert
+		own.ClientCAs = pool
+		own.SessionTicketsDisabled = true
 		// The member's allow list of certificate names does not apply to certificates issued by a keyspace's
 		// own CA.
 		own.VerifyPeerCertificate = nil

@@ -72,7 +72,8 @@ func openEndpoint(c *config.Config, all *[]*listenEndpoint, u url.URL) (opened b
 		if err != nil {
 			return false, err
 		}
-		i, opened = len(*all), true
+		i = len(*all)
+		opened = true
 		*all = append(*all, &listenEndpoint{address: config.ListenAddress(u), listener: l})
 	}
 	if config.IsTLS(u) {

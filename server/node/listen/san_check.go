@@ -66,7 +66,10 @@ func newSANVerifier(info *transport.TLSInfo) func(context.Context, *tls.Conn) er
 	cache := sanVerificationCache{expiryByCertAndHost: map[sanCacheKey]time.Time{}}
 	return func(ctx context.Context, conn *tls.Conn) error {
 		certs := conn.ConnectionState().PeerCertificates
-		if len(certs) == 0 || len(certs[0].IPAddresses) == 0 && len(certs[0].DNSNames) == 0 {
+		if len(certs) == 0 {
+			return nil
+		}
+		if hasSANs := len(certs[0].IPAddresses) > 0 || len(certs[0].DNSNames) > 0; !hasSANs {
 			return nil
 		}
 		host, _, err := net.SplitHostPort(conn.RemoteAddr().String())
@@ -104,7 +107,8 @@ func matchesDNSName(ctx context.Context, host string, dnsNames []string) (bool, 
 		name = strings.TrimSuffix(name, ".")
 		for _, dns := range dnsNames {
 			rest, wild := strings.CutPrefix(dns, "*")
-			if dns == name || wild && strings.HasPrefix(rest, ".") && strings.HasSuffix(name, rest) {
+			matchesWildcard := wild && strings.HasPrefix(rest, ".") && strings.HasSuffix(name, rest)
+			if dns == name || matchesWildcard {
 				return true, nil
 			}
 		}

@@ -118,18 +118,21 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 // serveHTTPEndpoint serves HTTP on one address over TLS, plaintext or both, detected from the first bytes of
 // each connection. A client certificate that has SANs must be valid for the remote address.
 func (s *Servers) serveHTTPEndpoint(e *listenEndpoint, config *tls.Config, info *etcdtransport.TLSInfo, h http.Handler) []*http.Server {
-	plain, secure := e.listener, e.listener
+	plain := e.listener
+	secure := e.listener
 	if e.servesPlaintext && e.servesTLS {
 		m := cmux.New(e.listener)
 		m.SetReadTimeout(handshakeTimeout)
 		s.connMuxes = append(s.connMuxes, m)
-		secure, plain = m.Match(cmux.TLS()), m.Match(cmux.Any())
+		secure = m.Match(cmux.TLS())
+		plain = m.Match(cmux.Any())
 		s.serveInBackground(m.Serve)
 	}
 	var out []*http.Server
 	if e.servesTLS {
 		a := newTLSAcceptor(secure, config, s.cfg.Logger, info.HandshakeFailure)
-		a.verifyConn, a.http1Conns = newSANVerifier(info), newConnQueueListener(secure.Addr())
+		a.verifyConn = newSANVerifier(info)
+		a.http1Conns = newConnQueueListener(secure.Addr())
 		s.tlsAcceptors = append(s.tlsAcceptors, a)
 		out = append(out, s.serveHTTP(a.http1Conns, h))
 		s.serveInBackground(a.serve)
@@ -143,7 +146,8 @@ func (s *Servers) serveHTTPEndpoint(e *listenEndpoint, config *tls.Config, info 
 // serveClients routes the connections of one address to the gRPC or HTTP server: plaintext connections by
 // their first bytes, and TLS connections by the negotiated protocol.
 func (s *Servers) serveClients(e *listenEndpoint, h http.Handler) {
-	withHTTP, withGRPC := e.servesOnlyHTTP || !s.hasHTTPOnlyEndpoints, !e.servesOnlyHTTP
+	withHTTP := e.servesOnlyHTTP || !s.hasHTTPOnlyEndpoints
+	withGRPC := !e.servesOnlyHTTP
 	traffic := map[[2]bool]string{{true, true}: "grpc+http", {false, true}: "http", {true, false}: "grpc"}[[2]bool{withGRPC, withHTTP}]
 	l := e.listener
 	var plainHTTP, plainGRPC net.Listener

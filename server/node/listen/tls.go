@@ -99,7 +99,9 @@ func populateTLSConfig(c *config.Config) error {
 		return err // This cannot happen, because Config.Validate has checked these values.
 	}
 	for kind, info := range map[string]*transport.TLSInfo{"client": &c.ClientTLS, "peer": &c.PeerTLS} {
-		info.CipherSuites, info.MinVersion, info.MaxVersion = suites, minVersion, maxVersion
+		info.CipherSuites = suites
+		info.MinVersion = minVersion
+		info.MaxVersion = maxVersion
 		info.HandshakeFailure = newHandshakeFailureLogger(c.Logger, kind)
 	}
 	return nil

@@ -37,7 +37,11 @@ type Metrics struct {
 
 // New creates the metrics that do not need a running member.
 func New() *Metrics {
-	log, engine, lease, work, peers := newWALMetrics(), newEngineMetrics(), newLeaseMetrics(), newDriverMetrics(), newPeerMetrics()
+	log := newWALMetrics()
+	engine := newEngineMetrics()
+	lease := newLeaseMetrics()
+	work := newDriverMetrics()
+	peers := newPeerMetrics()
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	for _, part := range [][]prometheus.Collector{

@@ -51,7 +51,8 @@ func newPeerMetrics() *peerMetrics {
 }
 
 func newSnapshotTransferMetrics(verb, nouns, label string) snapshotTransferMetrics {
-	name, labels := "etcd_network_snapshot_"+verb, []string{label}
+	name := "etcd_network_snapshot_" + verb
+	labels := []string{label}
 	return snapshotTransferMetrics{
 		successesTotal: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: name + "_success", Help: "Total number of successful snapshot " + nouns + ".",

@@ -40,7 +40,8 @@ func (s *ResourceBudgets) DetectVolumeSize() {
 // LowerQuotaToFitVolume lowers a quota that is too large for the volume, so that clients get the "database space
 // exceeded" error before the disk is full.
 func (s *ResourceBudgets) LowerQuotaToFitVolume() {
-	quota, maxQuota := s.QuotaBytes(), s.volumeSize.maxQuotaBytes(s.cfg.StorageEngine)
+	quota := s.QuotaBytes()
+	maxQuota := s.volumeSize.maxQuotaBytes(s.cfg.StorageEngine)
 	if s.volumeSize == 0 || quota <= maxQuota { // A negative quota disables the quota and is never lowered.
 		return
 	}

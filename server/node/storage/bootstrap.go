@@ -20,7 +20,8 @@ func (s *Storage) MarkInitialized(m *datadir.MemberMetadata) error {
 	if err := s.DataDir.RotateEtcdDBPlaceholderID(m, s.opts.Config.WritesEtcdDBPlaceholder); err != nil {
 		return err
 	}
-	m.RestoreInProgress, m.IsInitialized = false, true
+	m.RestoreInProgress = false
+	m.IsInitialized = true
 	return nil
 }
 

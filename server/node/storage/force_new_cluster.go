@@ -59,8 +59,8 @@ func (s *Storage) ForceNewCluster() (err error) {
 	}
 	if len(machines) > 1 {
 		marker := s.DataDir.Metadata()
-		marker.ForceNewClusterPending, marker.ForceNewClusterToken =
-			true, cmp.Or(s.opts.Config.ForceNewClusterToken, marker.ForceNewClusterToken)
+		marker.ForceNewClusterPending = true
+		marker.ForceNewClusterToken = cmp.Or(s.opts.Config.ForceNewClusterToken, marker.ForceNewClusterToken)
 		if err := s.DataDir.WriteMetadata(marker); err != nil {
 			return err
 		}

@@ -75,7 +75,8 @@ func (s *Storage) openGroupEngine(g *GroupStorage, id state.GroupID) (o state.Op
 		return o, errors.Join(err, e.Close())
 	}
 	o = s.stateMachineOptions(e)
-	o.Group, o.FirstGroupMachine = id, s.FirstGroupStateMachine
+	o.Group = id
+	o.FirstGroupMachine = s.FirstGroupStateMachine
 	return o, nil
 }
 
