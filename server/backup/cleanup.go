@@ -80,8 +80,12 @@ func (t *backupWriter) deleteIncompleteBackup(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), failedBackupCleanupTimeout)
 	defer cancel()
-	if content, err := t.readNameLock(ctx); err != nil || content != "" && !t.isOwnNameLockContent(content) {
+	content, err := t.readNameLock(ctx)
+	if err != nil {
 		return err
+	}
+	if lostLock := content != "" && !t.isOwnNameLockContent(content); lostLock {
+		return nil
 	}
 	if t.uploadStarted {
 		_, err := readManifest(ctx, t.dest, t.opts.BackupName, "")

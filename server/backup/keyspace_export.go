@@ -138,7 +138,8 @@ func (e *keyspaceExporter) writeTar(ctx context.Context, w io.Writer, all []*met
 			return err
 		}
 		info := newKeyspaceTarEntry(k.Name, k.Id, settings)
-		info.Revision, info.CompactRevision = max(in.Revision, 1), max(in.Compaction.ScheduledRev, 0)
+		info.Revision = max(in.Revision, 1)
+		info.CompactRevision = max(in.Compaction.ScheduledRev, 0)
 		if err := errors.Join(info.writeToTar(archive, in), in.close()); err != nil {
 			return err
 		}

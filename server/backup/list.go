@@ -41,7 +41,9 @@ func List(ctx context.Context, from destination.Location, logger *slog.Logger) (
 // empty, only backups of that cluster are considered.
 func findManifest(ctx context.Context, s destination.Store, name, clusterID string) (*Manifest, error) {
 	m, err := readManifest(ctx, s, name, clusterID)
-	if r := failure.ReasonOf(err); err == nil || r != failure.NotFound && r != failure.WrongCluster {
+	r := failure.ReasonOf(err)
+	mayOmitID := r == failure.NotFound || r == failure.WrongCluster
+	if err == nil || !mayOmitID {
 		return m, err
 	}
 	var all []string
@@ -53,7 +55,8 @@ func findManifest(ctx context.Context, s destination.Store, name, clusterID stri
 		if failure.ReasonOf(err) == failure.WrongCluster {
 			return nil
 		}
-		m, all = other, append(all, candidate)
+		m = other
+		all = append(all, candidate)
 		return err
 	})
 	switch {

@@ -55,7 +55,8 @@ const defaultKeyspaceName = changefeed.DefaultKeyspaceName
 func LoadIntoKeyspace(ctx context.Context, o LoadOptions) (*RestoreResult, error) {
 	err := errors.Join(validateClusterID(o.ExpectedClusterID), validateSourceName(o.BackupName),
 		o.Connection.validate(), validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot))
-	if err == nil && o.IsEtcdSnapshot && (o.ExpectedClusterID != "" || o.SourceKeyspace != "") {
+	selectsSource := o.ExpectedClusterID != "" || o.SourceKeyspace != ""
+	if err == nil && o.IsEtcdSnapshot && selectsSource {
 		err = failure.Errorf(failure.InvalidArgument, "--cluster-id and --keyspace cannot be used with --etcd-snapshot: a snapshot "+
 			"file contains one keyspace and no cluster ID")
 	}
@@ -169,7 +170,8 @@ func (l *keyspaceLoader) snapshotFromArchive(ctx context.Context) (string, error
 	if err != nil {
 		return "", err
 	}
-	l.manifest, l.recoveryPoint = done.Manifest, done.RecoveryPoint
+	l.manifest = done.Manifest
+	l.recoveryPoint = done.RecoveryPoint
 	return file, nil
 }
 

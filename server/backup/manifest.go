@@ -191,8 +191,9 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if !clusterIDPattern.MatchString(m.ClusterID) { // the cluster ID is later used in a file name
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid cluster ID %q", manifestFile, m.ClusterID)
 	}
-	if m.FormatVersion != m.minFormatVersion() || m.Compression != CompressionZstd && m.Compression != CompressionNone ||
-		m.Encryption != "" && m.Encryption != EncryptionAge {
+	knownCompression := m.Compression == CompressionZstd || m.Compression == CompressionNone
+	knownEncryption := m.Encryption == "" || m.Encryption == EncryptionAge
+	if m.FormatVersion != m.minFormatVersion() || !knownCompression || !knownEncryption {
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid combination of format %d, compression %q and encryption %q",
 			manifestFile, m.FormatVersion, m.Compression, m.Encryption)
 	}

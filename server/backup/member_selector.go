@@ -60,7 +60,9 @@ func (m ClusterConnection) validate() error {
 		return failure.Errorf(failure.InvalidArgument, "--endpoints is required: specify the client URLs of all members")
 	}
 	for _, e := range m.Endpoints {
-		if u, err := url.Parse(e); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		u, err := url.Parse(e)
+		isHTTP := err == nil && slices.Contains([]string{"http", "https"}, u.Scheme)
+		if !isHTTP || u.Host == "" {
 			return failure.Errorf(failure.InvalidArgument, "--endpoints=%s is not valid: expected URLs such as https://10.0.0.1:2379", e)
 		}
 	}
@@ -248,7 +250,8 @@ func (c *memberSelector) backOffAndResetFailures(ctx context.Context) error {
 }
 
 func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) {
-	candidates, errs := make([]*sourceMember, len(c.connection.Endpoints)), make([]error, len(c.connection.Endpoints))
+	candidates := make([]*sourceMember, len(c.connection.Endpoints))
+	errs := make([]error, len(c.connection.Endpoints))
 	var probes sync.WaitGroup
 	for i, e := range c.connection.Endpoints {
 		if c.failedEndpoints[e] {
@@ -263,7 +266,10 @@ func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) 
 	probes.Wait()
 	var best *sourceMember
 	for _, s := range candidates {
-		if s != nil && (best == nil || isBetterSource(s, best)) {
+		if s == nil {
+			continue
+		}
+		if best == nil || isBetterSource(s, best) {
 			best, s = s, best
 		}
 		if s != nil {
@@ -366,8 +372,9 @@ func (s *sourceMember) openSnapshotStream(ctx context.Context, file string) (*sn
 	if err != nil {
 		return nil, err
 	}
-	if remote, ok := peer.FromContext(stream.Context()); s.linearizableReadAddr != "" &&
-		(!ok || remote.String() != s.linearizableReadAddr) {
+	remote, ok := peer.FromContext(stream.Context())
+	sameConnection := ok && remote.String() == s.linearizableReadAddr
+	if s.linearizableReadAddr != "" && !sameConnection {
 		return nil, errors.Join(errors.New("the connection was lost before the snapshot started"), in.close())
 	}
 	return in, nil

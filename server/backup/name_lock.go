@@ -60,8 +60,11 @@ func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 		}
 		lockErr = t.writeNameLock(ctx)
 	}
-	if lockErr != nil && (t.previousNameLockContent == "" || failure.ReasonOf(lockErr) == failure.Unreachable) {
-		return lockErr
+	if lockErr != nil {
+		mayKeepPreviousLock := t.previousNameLockContent != "" && failure.ReasonOf(lockErr) != failure.Unreachable
+		if !mayKeepPreviousLock {
+			return lockErr
+		}
 	}
 	files, err := t.dest.ListBackupFiles(ctx, t.opts.BackupName)
 	if err != nil {
@@ -125,7 +128,8 @@ func (t *backupWriter) readNameLock(ctx context.Context) (string, error) {
 // holds the lock. It accepts both the content that this process wrote and the previous content, because some
 // object stores refuse to overwrite an object or serve the old version for a while.
 func (t *backupWriter) isOwnNameLockContent(content string) bool {
-	return content == t.nameLockContent || content != "" && content == t.previousNameLockContent
+	isPrevious := content != "" && content == t.previousNameLockContent
+	return content == t.nameLockContent || isPrevious
 }
 
 // checkNameLockHeld returns an error if this process no longer holds the lock on the backup's name. That
@@ -163,7 +167,8 @@ func (t *backupWriter) writeChecksumFile(ctx context.Context, object, sha256 str
 	if t.manifest.AttemptID != "" || slices.Contains(t.checksumFileNames, receipt) {
 		return nil
 	}
-	t.checksumFileNames, t.publishedObjectNames = append(t.checksumFileNames, receipt), append(t.publishedObjectNames, path.Base(object))
+	t.checksumFileNames = append(t.checksumFileNames, receipt)
+	t.publishedObjectNames = append(t.publishedObjectNames, path.Base(object))
 	return t.dest.Put(ctx, receipt, strings.NewReader(t.nameLockContent), maxManifestBytes)
 }
 

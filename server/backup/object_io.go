@@ -91,7 +91,8 @@ const (
 // copyTo copies the remaining data to w, while a separate goroutine hashes the chunks already written. It
 // uses several buffers, so that copying and hashing do not wait for each other after every chunk.
 func (d *digestReader) copyTo(w io.Writer) error {
-	written, spare := make(chan []byte, copyBufferCount), make(chan []byte, copyBufferCount)
+	written := make(chan []byte, copyBufferCount)
+	spare := make(chan []byte, copyBufferCount)
 	for range copyBufferCount {
 		spare <- make([]byte, copyChunkBytes)
 	}
@@ -253,7 +254,8 @@ func (t *errRecordingWriter) Write(b []byte) (int, error) {
 
 // copyRawSnapshot copies a raw snapshot file, which has no manifest, to w.
 func copyRawSnapshot(ctx context.Context, r io.Reader, w io.Writer) error {
-	source, target := destination.NewErrorCapturingReader(ctx, r), &errRecordingWriter{w: w}
+	source := destination.NewErrorCapturingReader(ctx, r)
+	target := &errRecordingWriter{w: w}
 	_, err := io.CopyBuffer(target, source, make([]byte, codec.CopyBufferBytes))
 	if err != nil && target.writeErr == nil {
 		return failure.WithReason(failure.Unreachable, fmt.Errorf("read the snapshot: %w", err))

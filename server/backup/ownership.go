@@ -74,7 +74,8 @@ func readBackupFileInventory(
 ) (own backupFileInventory, locks []string, err error) {
 	for _, file := range files {
 		isLock := nameLockFilePattern.MatchString(file)
-		if !isLock && (!strings.HasPrefix(file, commitMarkerFile) || !backupFileNamePattern.MatchString(file)) {
+		isCommitMarker := strings.HasPrefix(file, commitMarkerFile) && backupFileNamePattern.MatchString(file)
+		if !isLock && !isCommitMarker {
 			continue
 		}
 		content, err := readMarkerFile(ctx, s, path.Join(name, file))
@@ -188,8 +189,10 @@ func (o *backupFileInventory) attemptIDForFile(file string) (attempt string, ok 
 // manifest and the lock files, because the caller must delete those last. Their temporary files are reported
 // as owned.
 func (o *backupFileInventory) ownsFile(file string) bool {
-	if complete := tempFileSuffixPattern.ReplaceAllString(file, ""); complete != file &&
-		(complete == manifestFile || nameLockFilePattern.MatchString(complete)) {
+	complete := tempFileSuffixPattern.ReplaceAllString(file, "")
+	isTemporary := complete != file
+	isManifestOrLock := complete == manifestFile || nameLockFilePattern.MatchString(complete)
+	if isTemporary && isManifestOrLock {
 		return o.hasManifestOrMarker
 	}
 	_, ok := o.attemptIDForFile(file)

@@ -96,7 +96,9 @@ func (r *replayedRecoveryPoint) fillManifest() error {
 			m.KeyspacesTar.TarBytes += bytes
 			continue
 		}
-		m.Revision, m.KeyCount, m.SnapshotBytes = k.Position.Revision, keys, bytes
+		m.Revision = k.Position.Revision
+		m.KeyCount = keys
+		m.SnapshotBytes = bytes
 		m.CompactRevision = (&etcdsnap.KeyspaceData{Revision: m.Revision}).CompactRevision()
 	}
 	return nil
@@ -121,9 +123,11 @@ func (r *replayedRecoveryPoint) writeSnapshots(ctx context.Context, file, dir st
 				return nil, failure.WrapLocalIOError("create directory", err)
 			}
 			other := newKeyspaceTarEntry(name, k.Position.Id, k.Description.GetSettings())
-			other.Revision, other.CompactRevision, other.snapshotPath =
-				parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
-			file, others = other.snapshotPath, append(others, other)
+			other.Revision = parts.Revision
+			other.CompactRevision = parts.CompactRevision()
+			other.snapshotPath = filepath.Join(dir, name+".db")
+			file = other.snapshotPath
+			others = append(others, other)
 		}
 		if err := etcdsnap.WriteKeyspaceSnapshot(ctx, file, parts); err != nil {
 			return nil, failure.WrapLocalIOError(fmt.Sprintf("write keyspace %q", k.Description.GetName()), err)

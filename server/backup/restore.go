@@ -103,7 +103,8 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 	if r.dirSwap, err = dirswap.New[RestoreResult](disk.OS(), o.MemberConfig.DataDir, o.RestoreID); err != nil {
 		return nil, err
 	}
-	r.args, r.opts.MemberConfig.DataDir = newRestoreArgs(o, r.sourceStore), r.dirSwap.NewDataDir
+	r.args = newRestoreArgs(o, r.sourceStore)
+	r.opts.MemberConfig.DataDir = r.dirSwap.NewDataDir
 	if err := r.opts.MemberConfig.Validate(); err != nil {
 		return nil, failure.WithReason(failure.InvalidArgument, err)
 	}

@@ -71,8 +71,10 @@ func (s *restoreRecord) describeChangedArgs(o RestoreOptions, requested restoreA
 	// When the operator retries a restore, it replaces the user's target with the exact recovery point that
 	// the first attempt found. Treat those two as the same argument.
 	if m := s.Result.RecoveryPoint; m != nil && m.Time.Equal(o.RecoveryTarget.Time) {
-		if o.RecoveryTarget.Revision == m.Revision || o.RecoveryTarget.Revision == 0 && first["--until-revision"] == "" {
-			first["--until"], first["--until-revision"] = requested["--until"], requested["--until-revision"]
+		targetsTimeOnly := o.RecoveryTarget.Revision == 0 && first["--until-revision"] == ""
+		if o.RecoveryTarget.Revision == m.Revision || targetsTimeOnly {
+			first["--until"] = requested["--until"]
+			first["--until-revision"] = requested["--until-revision"]
 		}
 	}
 	both := maps.Clone(first)
@@ -92,7 +94,9 @@ func (s *restoreRecord) describeChangedArgs(o RestoreOptions, requested restoreA
 // versions recorded only the result. Arguments that cannot be derived from the result are assumed to equal
 // the requested ones, so that a restore can be retried after an upgrade.
 func (s *restoreRecord) inferLegacyArgs(o RestoreOptions, requested restoreArgs) restoreArgs {
-	first, m, until := maps.Clone(requested), s.Result.Manifest, s.Result.RecoveryPoint
+	first := maps.Clone(requested)
+	m := s.Result.Manifest
+	until := s.Result.RecoveryPoint
 	first["--etcd-snapshot"] = strconv.FormatBool(m == nil)
 	if m == nil {
 		return first
@@ -103,16 +107,20 @@ func (s *restoreRecord) inferLegacyArgs(o RestoreOptions, requested restoreArgs)
 	first["--bump-revision"] = strconv.FormatInt(s.Result.Revision-max(m.Revision, 1), 10)
 	switch {
 	case until == nil:
-		first["--until"], first["--until-revision"], first["--keyspace"] = "", "", ""
+		first["--until"] = ""
+		first["--until-revision"] = ""
+		first["--keyspace"] = ""
 		return first
 	case o.RecoveryTarget.Revision != 0:
 		first["--until-revision"] = strconv.FormatInt(until.Revision, 10)
 		if !o.RecoveryTarget.Time.IsZero() && o.RecoveryTarget.Time.Before(until.Time) {
 			first["--until"] = formatTargetTime(until.Time)
 		}
-	case !o.RecoveryTarget.UseLatest &&
-		(o.RecoveryTarget.Time.Before(until.Time) || o.RecoveryTarget.Time.Sub(until.Time) > pitr.MaxRecoveryPointLag):
-		first["--until"] = formatTargetTime(until.Time)
+	case !o.RecoveryTarget.UseLatest:
+		target := o.RecoveryTarget.Time
+		if target.Before(until.Time) || target.Sub(until.Time) > pitr.MaxRecoveryPointLag {
+			first["--until"] = formatTargetTime(until.Time)
+		}
 	}
 	if o.TargetRevisionKeyspace != "" {
 		first["--keyspace"] = until.Keyspace

@@ -40,7 +40,10 @@ func (r *restorer) handleRepeatedRestore(ctx context.Context, first *restoreReco
 // wasSourceReplaced reports whether the backup or raw snapshot file differs from the one that was restored.
 // Change archives are not compared, because they keep growing.
 func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) (bool, error) {
-	if r.opts.RecoveryTarget.IsSet() || first.Result.Manifest == nil && first.SnapshotFingerprint == "" {
+	if r.opts.RecoveryTarget.IsSet() {
+		return false, nil
+	}
+	if first.Result.Manifest == nil && first.SnapshotFingerprint == "" {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreSourceCheckTimeout)
@@ -63,7 +66,8 @@ func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) 
 // snapshotFingerprint identifies a snapshot file by its size and, if source supports random access, its last
 // bytes. Both plain and compressed snapshots end with a checksum.
 func snapshotFingerprint(source io.Reader, size int64) string {
-	tail, n := make([]byte, sha256.Size), 0
+	tail := make([]byte, sha256.Size)
+	n := 0
 	if at, ok := source.(io.ReaderAt); ok {
 		// A read error is ignored here, because the restore reports it later when it reads the whole file.
 		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0))

@@ -256,9 +256,13 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 	}
 	defer func() { err = errors.Join(err, in.close()) }()
 	t.manifest.CreatedAt = time.Now().UTC().Truncate(time.Second)
-	t.manifest.MemberID, t.manifest.MetaStoreVersion, t.manifest.EtcdVersion = s.memberID(), s.metaStoreVersion, s.status.Version
-	t.manifest.Revision, t.manifest.CompactRevision = max(in.Revision, 1), max(in.Compaction.ScheduledRev, 0)
-	t.manifest.RaftIndex, t.manifest.RaftTerm = in.RaftIndex, in.RaftTerm
+	t.manifest.MemberID = s.memberID()
+	t.manifest.MetaStoreVersion = s.metaStoreVersion
+	t.manifest.EtcdVersion = s.status.Version
+	t.manifest.Revision = max(in.Revision, 1)
+	t.manifest.CompactRevision = max(in.Compaction.ScheduledRev, 0)
+	t.manifest.RaftIndex = in.RaftIndex
+	t.manifest.RaftTerm = in.RaftTerm
 	h := t.startHashKV(receiving, s, needsHash, stop)
 	if err = t.spoolIfNeeded(in, file); err == nil && in.spoolFile != nil {
 		err = h.wait() // wait for HashKV before uploading, because a HashKV failure cancels only the member's stream, not a local file read
@@ -269,8 +273,10 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 	}
 	stop(nil)
 	_ = h.wait() // wait for the HashKV goroutine to exit; its error was handled above
-	t.manifest.KVHash, t.manifest.KeyCount = h.hash, h.keyCount
-	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256 = in.sizeBytes, in.sha256Hex
+	t.manifest.KVHash = h.hash
+	t.manifest.KeyCount = h.keyCount
+	t.manifest.SnapshotBytes = in.sizeBytes
+	t.manifest.SnapshotSHA256 = in.sha256Hex
 	return err
 }
 
@@ -297,7 +303,9 @@ type hashKVResult struct {
 // the revision may be compacted by the time the snapshot is finished. If the request fails, it calls stop to
 // cancel the snapshot.
 func (t *backupWriter) startHashKV(ctx context.Context, s *sourceMember, needed bool, stop context.CancelCauseFunc) *hashKVResult {
-	h, rev, compactRev := &hashKVResult{done: make(chan struct{})}, t.manifest.Revision, t.manifest.CompactRevision
+	h := &hashKVResult{done: make(chan struct{})}
+	rev := t.manifest.Revision
+	compactRev := t.manifest.CompactRevision
 	go func() {
 		defer close(h.done)
 		h.hash, h.keyCount, h.err = s.fetchHashAndKeyCount(ctx, rev, compactRev)

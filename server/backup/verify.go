@@ -167,8 +167,10 @@ func (v *backupVerifier) verifyChecksums(ctx context.Context) error {
 	encrypted := m.Encryption != "" && len(v.ageIdentities) == 0
 	for _, o := range m.dataObjects() {
 		if encrypted {
-			m.Compression, m.Encryption = CompressionNone, ""
-			o.plainBytes, o.plainSHA256 = o.storedBytes, o.storedSHA256
+			m.Compression = CompressionNone
+			m.Encryption = ""
+			o.plainBytes = o.storedBytes
+			o.plainSHA256 = o.storedSHA256
 		}
 		if err := readObject(ctx, v.sourceStore, &m, o, v.ageIdentities, io.Discard); err != nil {
 			return err
@@ -223,7 +225,8 @@ func (v *backupVerifier) restoreAndSummarize(ctx context.Context, file string, o
 func (v *backupVerifier) compareWithManifest(got keyspaceSummary) error {
 	m := v.manifest
 	if m.KVHash == 0 && m.KeyCount == 0 {
-		m.KVHash, m.KeyCount = got.kvHash, got.keyCount
+		m.KVHash = got.kvHash
+		m.KeyCount = got.keyCount
 	}
 	want := keyspaceSummary{compactRevision: m.CompactRevision, keyCount: m.KeyCount, kvHash: m.KVHash}
 	if got != want {

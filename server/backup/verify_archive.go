@@ -66,6 +66,7 @@ func runRecoveryPointRestoreTest(ctx context.Context, a pitr.Archive, o VerifyOp
 		return nil, err
 	}
 	// A replay renumbers the database rows, so there is no expected hash; only the other fields are compared.
-	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest
+	v.manifest.KVHash = got.kvHash
+	v.manifest.VerificationMethod = VerifyByRestoreTest
 	return done, v.compareWithManifest(got)
 }

@@ -64,8 +64,11 @@ func testMemberConfig(dir string, logger *slog.Logger) (config.Config, error) {
 		return config.Config{}, err
 	}
 	c := config.Default()
-	c.Name, c.DataDir, c.Logger = "restore-test", dir, logger
-	c.ListenClientURLs, c.ListenPeerURLs = local, local
+	c.Name = "restore-test"
+	c.DataDir = dir
+	c.Logger = logger
+	c.ListenClientURLs = local
+	c.ListenPeerURLs = local
 	c.AdvertisePeerURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:2380"}}
 	c.InitialCluster = c.Name + "=" + c.AdvertisePeerURLs[0].String()
 	return c, nil

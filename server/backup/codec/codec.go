@@ -33,14 +33,16 @@ func Encode(w io.Writer, r io.Reader, compression string, recipients []age.Recip
 		if err != nil {
 			return fmt.Errorf("encrypt: %w", err)
 		}
-		w, closers = e, append(closers, e)
+		w = e
+		closers = append(closers, e)
 	}
 	if compression == CompressionZstd {
 		z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 		if err != nil {
 			return fmt.Errorf("compress: %w", err)
 		}
-		w, closers = z, append(closers, z)
+		w = z
+		closers = append(closers, z)
 	}
 	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{r}, make([]byte, CopyBufferBytes))
 	for i := len(closers) - 1; i >= 0 && err == nil; i-- {

@@ -122,7 +122,9 @@ func (b *bucketStore) probeAccess(ctx context.Context, c *regionClient) error {
 
 // Put implements Store. The object becomes visible only when the upload is complete.
 func (b *bucketStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
-	source, size, o := NewErrorCapturingReader(ctx, r), int64(-1), b.putOptions()
+	source := NewErrorCapturingReader(ctx, r)
+	size := int64(-1)
+	o := b.putOptions()
 	if buffered, ok := r.(*bytes.Reader); ok {
 		if path.Base(name) == ManifestFile {
 			return b.putManifest(ctx, name, buffered)
@@ -156,7 +158,8 @@ func (b *bucketStore) putOptions() minio.PutObjectOptions {
 // that no manifest exists and retries without the condition. After a conflict with a concurrent request, it
 // retries with the condition.
 func (b *bucketStore) putManifest(ctx context.Context, name string, r *bytes.Reader) error {
-	o, size := b.putOptions(), r.Size()
+	o := b.putOptions()
+	size := r.Size()
 	o.SendContentMd5 = true
 	conditional := o
 	conditional.SetMatchETagExcept("*")

@@ -19,7 +19,8 @@ func (b *bucketStore) ListBackupFiles(ctx context.Context, name string) ([]strin
 }
 
 func (b *bucketStore) List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error {
-	prefix, startAfter := strings.TrimPrefix(b.objectKey(dir)+"/", "./"), ""
+	prefix := strings.TrimPrefix(b.objectKey(dir)+"/", "./")
+	startAfter := ""
 	if after != "" {
 		startAfter = prefix + after
 	}
@@ -65,7 +66,8 @@ func (b *bucketStore) ListBackups(ctx context.Context, dir string, visit func(na
 // ListObjectVersions is not used for the whole listing because it is much slower and needs an additional
 // permission. Also, at a page boundary SeaweedFS then skips a key that is a prefix of another.
 func (b *bucketStore) listDirectory(ctx context.Context, prefix, startAfter string, visit func(key string) error) error {
-	o, last := minio.ListObjectsOptions{Prefix: prefix, StartAfter: startAfter}, startAfter
+	o := minio.ListObjectsOptions{Prefix: prefix, StartAfter: startAfter}
+	last := startAfter
 	seaweedFS := b.transport.isSeaweedFS.Load()
 	if seaweedFS {
 		o.MaxKeys = seaweedFSMaxPageSize
@@ -88,7 +90,10 @@ func (b *bucketStore) listDirectory(ctx context.Context, prefix, startAfter stri
 			return nil
 		case v.Err != nil:
 			return b.wrapError("list the versions of "+prefix, v.Err)
-		case v.Key > last && !v.IsDeleteMarker && (v.IsLatest || strings.HasSuffix(v.Key, "/")):
+		case v.Key > last && !v.IsDeleteMarker:
+			if isSuperseded := !v.IsLatest && !strings.HasSuffix(v.Key, "/"); isSuperseded {
+				continue
+			}
 			if err := visit(v.Key); err != nil {
 				return err
 			}

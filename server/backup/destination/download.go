@@ -70,6 +70,7 @@ func (d *resumableDownload) resume() error {
 		return err
 	}
 	_ = d.responseBody.Close() // the old response has already failed, so a close error does not matter
-	d.responseBody, d.responseStartOffset = body, d.readOffset
+	d.responseBody = body
+	d.responseStartOffset = d.readOffset
 	return nil
 }

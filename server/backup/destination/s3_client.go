@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -58,7 +59,8 @@ func (o S3Options) newRegionClients() (*s3Transport, []*regionClient, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	secure, creds := endpoint.Scheme == "https", o.newCredentials()
+	secure := endpoint.Scheme == "https"
+	creds := o.newCredentials()
 	transport, err := o.newTransport(secure)
 	if err != nil {
 		return nil, nil, err
@@ -93,15 +95,18 @@ func (o S3Options) newRegionClients() (*s3Transport, []*regionClient, error) {
 // resolveEndpoint returns the object store's URL. For error messages, it also returns the flag or environment
 // variable that set the URL.
 func (o S3Options) resolveEndpoint() (u *url.URL, setting string, err error) {
-	source, value := "--s3-endpoint", o.Endpoint
+	source := "--s3-endpoint"
+	value := o.Endpoint
 	for _, variable := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
 		if value == "" {
-			source, value = variable, strings.TrimSpace(os.Getenv(variable))
+			source = variable
+			value = strings.TrimSpace(os.Getenv(variable))
 		}
 	}
 	setting = source + "=" + value
 	u, err = url.Parse(cmp.Or(value, defaultS3Endpoint))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+	isHTTP := err == nil && slices.Contains([]string{"http", "https"}, u.Scheme)
+	if !isHTTP || u.Host == "" || strings.Trim(u.Path, "/") != "" {
 		return nil, "", failure.Errorf(failure.InvalidArgument, "%s is not valid: expected a URL such as https://s3.example.com", setting)
 	}
 	return u, setting, nil

@@ -156,8 +156,11 @@ func (s *Swap[R]) removeDirIfCreatedByRestore(dir string) error {
 // neither a member nor a restore created, those files and the marker file are kept.
 func (s *Swap[R]) removeDirIfHasMarkerFile(dir, marker string) error {
 	names, isDir, err := s.listDir(dir)
-	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
+	if err != nil || !isDir {
 		return err
+	}
+	if len(names) > 0 && !slices.Contains(names, marker) {
+		return nil
 	}
 	// Try Remove first. It deletes an empty directory, and deletes a symbolic link without touching its
 	// target.

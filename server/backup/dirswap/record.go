@@ -55,7 +55,8 @@ func (s *Swap[R]) WriteRecord(content Record[R]) error {
 	if err != nil {
 		return err
 	}
-	content.RestoreID, content.ReplacedDataDir = s.restoreID, exists
+	content.RestoreID = s.restoreID
+	content.ReplacedDataDir = exists
 	b, err := json.Marshal(content)
 	if err != nil {
 		return failure.WithReason(failure.Failed, err)

@@ -79,10 +79,14 @@ func New[R any](f disk.FS, dir, restoreID string) (*Swap[R], error) {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir: %w", err)
 	}
 	s := &Swap[R]{fs: f, DataDir: dir, restoreID: restoreID}
-	s.WorkDir, s.legacyNewDataDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
-	s.NewDataDir, s.SnapshotPath, s.KeyspacesDir =
-		filepath.Join(s.WorkDir, "data"), filepath.Join(s.WorkDir, destination.SnapshotFile), filepath.Join(s.WorkDir, "keyspaces")
-	s.previousDataDir, s.discardedDataDir, s.discardedAfterUndoDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
+	s.WorkDir = dir + ".metastore-restore" + suffix
+	s.legacyNewDataDir = dir + ".new" + suffix
+	s.NewDataDir = filepath.Join(s.WorkDir, "data")
+	s.SnapshotPath = filepath.Join(s.WorkDir, destination.SnapshotFile)
+	s.KeyspacesDir = filepath.Join(s.WorkDir, "keyspaces")
+	s.previousDataDir = dir + ".before" + suffix
+	s.discardedDataDir = dir + ".old" + suffix
+	s.discardedAfterUndoDir = dir + ".undone" + suffix
 	s.retainedAfterUndoDir = dir + ".written" + suffix
 	return s, nil
 }

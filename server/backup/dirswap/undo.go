@@ -125,8 +125,10 @@ func (s *Swap[R]) describeRetainedRestoredDir() (string, error) {
 func (s *Swap[R]) describeRetainedUserFiles() string {
 	for _, dir := range []string{s.discardedDataDir, s.discardedAfterUndoDir} {
 		owned, foreign, err := s.splitEntriesByOwner(dir)
-		if err == nil && len(foreign) > 0 &&
-			(slices.Contains(owned, s.replacedDirMarkerName()) || slices.Contains(owned, restoreRecordFile)) {
+		if err != nil || len(foreign) == 0 {
+			continue
+		}
+		if slices.Contains(owned, s.replacedDirMarkerName()) || slices.Contains(owned, restoreRecordFile) {
 			return fmt.Sprintf("%s was not deleted because it contains files that do not belong to MetaStore: %s; "+
 				"delete it when you no longer need them", dir, strings.Join(foreign, ", "))
 		}

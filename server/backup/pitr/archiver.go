@@ -202,9 +202,15 @@ func (a *Archiver) needsNewGeneration() bool {
 	if a.openSegment.startsBaseSnapshot && len(a.bufferedRecords) == 0 {
 		return false
 	}
-	return a.currentGeneration().hasMissingPack || a.lastRecordAt.Sub(a.now()) > maxClockSkew || a.BaseSnapshotStartedAt.IsZero() ||
-		a.BaseSnapshotBytes > 0 && (a.now().Sub(a.BaseSnapshotStartedAt) >= a.config.BaseSnapshotInterval ||
-			a.BytesSinceBaseSnapshotStart > max(maxChangesToBaseSizeRatio*a.BaseSnapshotBytes, earlyBaseSnapshotMinBytes))
+	if a.currentGeneration().hasMissingPack || a.lastRecordAt.Sub(a.now()) > maxClockSkew ||
+		a.BaseSnapshotStartedAt.IsZero() {
+		return true
+	}
+	if isBaseIncomplete := a.BaseSnapshotBytes <= 0; isBaseIncomplete {
+		return false
+	}
+	return a.now().Sub(a.BaseSnapshotStartedAt) >= a.config.BaseSnapshotInterval ||
+		a.BytesSinceBaseSnapshotStart > max(maxChangesToBaseSizeRatio*a.BaseSnapshotBytes, earlyBaseSnapshotMinBytes)
 }
 
 // beginGeneration starts a new generation, which is a base snapshot plus the changes after it. It uploads all
@@ -215,7 +221,8 @@ func (a *Archiver) beginGeneration(ctx context.Context) {
 	}
 	if a.lastRecordAt.Sub(a.now()) > maxClockSkew {
 		a.config.Logger.Warn("the clock is or was wrong; some recovery points in the archive are in the future", "until", a.lastRecordAt)
-		a.openSegment.parentID, a.lastRecordAt = 0, time.Time{}
+		a.openSegment.parentID = 0
+		a.lastRecordAt = time.Time{}
 	}
 	if a.endGeneration() {
 		a.recordGap("archived segments are missing")
@@ -230,9 +237,12 @@ func (a *Archiver) beginGeneration(ctx context.Context) {
 // backup is restored twice. To detect those cases, it also checks whether the cluster's data was created
 // after the last archived response.
 func (a *Archiver) mayHaveBeenRestored(at time.Time, r *metastorepb.ChangesResponse) bool {
-	return r.ClusterId != a.feedCursor.ClusterID ||
-		a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 && r.DataSince != a.ClusterFirstStartUnixMillis &&
-			r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
+	if r.ClusterId != a.feedCursor.ClusterID {
+		return true
+	}
+	dataRecreated := a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 &&
+		r.DataSince != a.ClusterFirstStartUnixMillis
+	return dataRecreated && r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
 }
 
 // restartAfterClusterRestore discards all change feed positions and starts a new base snapshot. That snapshot
@@ -249,7 +259,8 @@ func (a *Archiver) restartAfterClusterRestore(ctx context.Context, at time.Time,
 	}
 	a.config.Logger.Info("detected a new or restored cluster; archiving it from a new base snapshot", "cluster-id",
 		fmt.Sprintf("%x", clusterID))
-	a.feedCursor, a.openSegment.parentID = changefeed.Cursor{ClusterID: clusterID}, 0
+	a.feedCursor = changefeed.Cursor{ClusterID: clusterID}
+	a.openSegment.parentID = 0
 }
 
 // pollChanges requests the next changes from a member, buffers them for upload, and returns the delay before
@@ -273,7 +284,9 @@ func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metas
 		a.restartAfterClusterRestore(ctx, at, r.ClusterId)
 		return 0, nil
 	}
-	a.ClusterFirstStartUnixMillis, r.DataSince, r.DataAgeMillis = r.DataSince, 0, 0
+	a.ClusterFirstStartUnixMillis = r.DataSince
+	r.DataSince = 0
+	r.DataAgeMillis = 0
 	if r.More && len(r.Keyspaces)+len(r.Deleted) == 0 {
 		return memberNotReadyDelay, nil
 	}
@@ -301,7 +314,8 @@ type writeRateEstimator struct {
 // changes. It measures the write rate from the growth of bytes, the total archived size, since the previous
 // call.
 func (p *writeRateEstimator) nextPollDelay(at time.Time, bytes int64) time.Duration {
-	elapsed, added := min(at.Sub(p.lastSampleAt), time.Minute), bytes-p.lastSampleTotalBytes
+	elapsed := min(at.Sub(p.lastSampleAt), time.Minute)
+	added := bytes - p.lastSampleTotalBytes
 	*p = writeRateEstimator{at, bytes}
 	return elapsed * targetBytesPerPoll / time.Duration(max(added, 1))
 }
@@ -312,7 +326,8 @@ func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) 
 	if !at.After(a.lastRecordAt) {
 		at = a.lastRecordAt.Add(time.Millisecond)
 	}
-	before, records := len(a.bufferedRecords), a.bufferedRecords
+	before := len(a.bufferedRecords)
+	records := a.bufferedRecords
 	var err error
 	if before == 0 {
 		records, err = a.appendCheckpointIfDue(records, at)
@@ -327,16 +342,22 @@ func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) 
 		return err
 	}
 	if before == 0 {
-		a.openSegment.firstRecordAt, a.flushDeadline = at, a.now().Add(a.config.FlushInterval)
+		a.openSegment.firstRecordAt = at
+		a.flushDeadline = a.now().Add(a.config.FlushInterval)
 		if a.openSegment.startsBaseSnapshot {
-			a.BaseSnapshotStartedAt, a.BaseSnapshotBytes, a.BytesSinceBaseSnapshotStart = at, 0, 0
+			a.BaseSnapshotStartedAt = at
+			a.BaseSnapshotBytes = 0
+			a.BytesSinceBaseSnapshotStart = 0
 		}
 	}
 	a.addArchivedDuration(at)
-	a.bufferedRecords, a.openSegment.lastRecordAt, a.lastRecordAt = records, at, at
+	a.bufferedRecords = records
+	a.openSegment.lastRecordAt = at
+	a.lastRecordAt = at
 	a.BytesSinceBaseSnapshotStart += int64(len(records) - before)
 	for _, origin := range r.Deleted {
-		a.changedKeyspaces[origin], a.openSegment.hasGapOrKeyspaceDeletion = true, true
+		a.changedKeyspaces[origin] = true
+		a.openSegment.hasGapOrKeyspaceDeletion = true
 	}
 	for _, k := range r.Keyspaces {
 		a.changedKeyspaces[k.Position.Origin] = true
@@ -348,9 +369,11 @@ func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) 
 	if r.More || !a.feedCursor.HasReceivedAllKeys() {
 		return nil
 	}
-	a.NewestRecoveryPointTime, a.NewestRecoveryPointRevision = at, a.feedCursor.KeyspaceByOriginalID(0).Position.Revision
+	a.NewestRecoveryPointTime = at
+	a.NewestRecoveryPointRevision = a.feedCursor.KeyspaceByOriginalID(0).Position.Revision
 	if a.BaseSnapshotBytes == 0 && !a.feedCursor.IsReadingBaseSnapshot() {
-		a.BaseSnapshotBytes, a.openSegment.completesBaseSnapshot = a.BytesSinceBaseSnapshotStart, true
+		a.BaseSnapshotBytes = a.BytesSinceBaseSnapshotStart
+		a.openSegment.completesBaseSnapshot = true
 	}
 	return nil
 }
@@ -373,8 +396,11 @@ func (a *Archiver) addArchivedDuration(next time.Time) {
 // new count in the status immediately.
 func (a *Archiver) recordGap(cause string, args ...any) {
 	a.config.Logger.Warn("gap in the change archive, starting a new base snapshot: "+cause, args...)
-	a.GapCount, a.LastGapAt = a.GapCount+1, a.now().UTC().Truncate(time.Millisecond)
+	a.GapCount++
+	a.LastGapAt = a.now().UTC().Truncate(time.Millisecond)
 	a.updateStatus(func(s *ArchiverStatus) {
-		s.GapCount, s.LastGapAt, s.BaseSnapshotComplete = a.GapCount, a.LastGapAt, false
+		s.GapCount = a.GapCount
+		s.LastGapAt = a.LastGapAt
+		s.BaseSnapshotComplete = false
 	})
 }

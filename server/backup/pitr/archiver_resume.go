@@ -118,8 +118,10 @@ func (a *Archiver) resumeFromSegmentHeaders(ctx context.Context, objects []segme
 	if err != nil {
 		return false, err
 	}
-	a.archiverProgress, a.lastRecordAt, a.openSegment, a.pendingPack =
-		last.archiverProgress, last.info.lastRecordAt, segmentInfo{parentID: last.info.id}, recent
+	a.archiverProgress = last.archiverProgress
+	a.lastRecordAt = last.info.lastRecordAt
+	a.openSegment = segmentInfo{parentID: last.info.id}
+	a.pendingPack = recent
 	a.feedCursor = changefeed.Cursor{ClusterID: last.ClusterID}
 	for _, p := range positions {
 		a.feedCursor.ResumeKeyspace(&metastorepb.ChangesPosition{

@@ -47,8 +47,11 @@ func (a *Archiver) updateStatus(change func(*ArchiverStatus)) {
 // no records are buffered, so that the status reports only uploaded recovery points.
 func (a *Archiver) publishStatus() {
 	a.updateStatus(func(s *ArchiverStatus) {
-		s.NewestRecoveryPointTime, s.NewestRecoveryPointRevision, s.GapCount, s.LastGapAt, s.BaseSnapshotComplete =
-			a.NewestRecoveryPointTime, a.NewestRecoveryPointRevision, a.GapCount, a.LastGapAt, a.feedCursor.HasReceivedAllKeys()
+		s.NewestRecoveryPointTime = a.NewestRecoveryPointTime
+		s.NewestRecoveryPointRevision = a.NewestRecoveryPointRevision
+		s.GapCount = a.GapCount
+		s.LastGapAt = a.LastGapAt
+		s.BaseSnapshotComplete = a.feedCursor.HasReceivedAllKeys()
 	})
 }
 
@@ -58,13 +61,19 @@ func (a *Archiver) reportFailure(operation string, err error) {
 	if a.Status().FailureMessage != message {
 		a.config.Logger.Warn("failed to "+operation+"; will retry", "error", err)
 	}
-	a.updateStatus(func(s *ArchiverStatus) { s.FailureReason, s.FailureMessage = failure.ReasonOf(err), message })
+	a.updateStatus(func(s *ArchiverStatus) {
+		s.FailureReason = failure.ReasonOf(err)
+		s.FailureMessage = message
+	})
 }
 
 func (a *Archiver) clearFailure() {
 	if a.Status().FailureReason != "" {
 		a.config.Logger.Info("archiving resumed")
-		a.updateStatus(func(s *ArchiverStatus) { s.FailureReason, s.FailureMessage = "", "" })
+		a.updateStatus(func(s *ArchiverStatus) {
+			s.FailureReason = ""
+			s.FailureMessage = ""
+		})
 	}
 }
 

@@ -48,7 +48,9 @@ type segmentPack struct {
 }
 
 func (p segmentPack) withSegment(s segmentInfo, encoded []byte) segmentPack {
-	p.segmentInfo, p.encodedSegments, p.sizeBytes = p.mergeWithNext(s), append(p.encodedSegments, encoded), p.sizeBytes+len(encoded)
+	p.segmentInfo = p.mergeWithNext(s)
+	p.encodedSegments = append(p.encodedSegments, encoded)
+	p.sizeBytes += len(encoded)
 	return p
 }
 
@@ -83,7 +85,10 @@ func (a *Archiver) markPackMissing(dir generationDir) {
 // endGeneration clears a.activeGeneration, the state of the current base snapshot and its changes. It reports
 // whether any of their uploaded objects had gone missing from the destination.
 func (a *Archiver) endGeneration() (lost bool) {
-	a.updateGeneration(func(r *activeGeneration) { lost, *r = r.hasMissingPack, activeGeneration{} })
+	a.updateGeneration(func(r *activeGeneration) {
+		lost = r.hasMissingPack
+		*r = activeGeneration{}
+	})
 	return lost
 }
 
@@ -91,8 +96,9 @@ func (a *Archiver) endGeneration() (lost bool) {
 // the positions of all keyspaces, so that a search can start at this segment.
 func (a *Archiver) appendCheckpointIfDue(records []byte, at time.Time) ([]byte, error) {
 	a.openSegment.hasCheckpoint = false
-	if !a.openSegment.startsBaseSnapshot &&
-		(a.pendingPack.id != 0 || a.bytesSinceCheckpoint < checkpointIntervalBytesPerKeyspace*a.feedCursor.KeyspaceCount()) {
+	isDue := a.pendingPack.id == 0 &&
+		a.bytesSinceCheckpoint >= checkpointIntervalBytesPerKeyspace*a.feedCursor.KeyspaceCount()
+	if !a.openSegment.startsBaseSnapshot && !isDue {
 		return records, nil
 	}
 	checkpoint := a.feedCursor.EncodePositionsAsResponse()
@@ -116,14 +122,16 @@ func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s, p := a.openSegment, a.pendingPack.withSegment(a.openSegment, encoded)
+	s := a.openSegment
+	p := a.pendingPack.withSegment(a.openSegment, encoded)
 	if s.startsBaseSnapshot || s.completesBaseSnapshot || len(a.bufferedRecords) >= segmentFlushThresholdBytes ||
 		len(encoded) >= largeSegmentBytes || len(p.encodedSegments) >= a.segmentsPerPack || p.sizeBytes >= packFlushThresholdBytes {
 		err = a.uploadPack(ctx, p)
 	} else {
 		s.dir = a.currentGeneration().dir.unmergedSegmentsDir(p.parentID)
 		if err = a.uploadObject(ctx, s, encoded); err == nil {
-			a.pendingPack, a.pendingPack.uploadedSegments = p, append(p.uploadedSegments, s)
+			a.pendingPack = p
+			a.pendingPack.uploadedSegments = append(p.uploadedSegments, s)
 		}
 	}
 	if err != nil {
@@ -140,7 +148,9 @@ func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 		default:
 		}
 	}
-	a.openSegment, a.bufferedRecords, a.changedKeyspaces = segmentInfo{parentID: s.id}, a.bufferedRecords[:0], map[uint32]bool{}
+	a.openSegment = segmentInfo{parentID: s.id}
+	a.bufferedRecords = a.bufferedRecords[:0]
+	a.changedKeyspaces = map[uint32]bool{}
 	a.publishStatus()
 	return nil
 }
@@ -169,7 +179,10 @@ func (a *Archiver) uploadPack(ctx context.Context, p segmentPack) error {
 	if err := a.uploadObject(ctx, p.segmentInfo, p.encodedSegments...); err != nil {
 		return err
 	}
-	a.updateGeneration(func(r *activeGeneration) { r.dir, r.writtenPacks = dir, append(r.writtenPacks, p.segmentInfo) })
+	a.updateGeneration(func(r *activeGeneration) {
+		r.dir = dir
+		r.writtenPacks = append(r.writtenPacks, p.segmentInfo)
+	})
 	if a.pendingPack = (segmentPack{}); len(p.uploadedSegments) > 0 {
 		select {
 		case a.segmentsToDeleteCh <- p.uploadedSegments:

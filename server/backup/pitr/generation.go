@@ -46,13 +46,15 @@ func (r *archiveGeneration) endTime() time.Time { return r.segments[len(r.segmen
 // changes after it), oldest first. Each segment names its predecessor. If several segments name the same
 // predecessor, buildGenerations follows the branch that reaches the latest time.
 func buildGenerations(all []segmentInfo) (generations []*archiveGeneration) {
-	reach, child := map[uint64]time.Time{}, map[uint64]segmentInfo{}
+	reach := map[uint64]time.Time{}
+	child := map[uint64]segmentInfo{}
 	for _, s := range slices.Backward(all) { // iterate from newest to oldest, so that each segment is visited before its predecessor
 		if _, hasChild := reach[s.id]; !hasChild {
 			reach[s.id] = s.lastRecordAt
 		}
 		if reach[s.id].After(reach[s.parentID]) {
-			reach[s.parentID], child[s.parentID] = reach[s.id], s
+			reach[s.parentID] = reach[s.id]
+			child[s.parentID] = s
 		}
 	}
 	for _, s := range all {
@@ -65,7 +67,8 @@ func buildGenerations(all []segmentInfo) (generations []*archiveGeneration) {
 			if !ok || !next.firstRecordAt.After(s.lastRecordAt) {
 				break
 			}
-			s, inNext = next, inNext || next.startsBaseSnapshot
+			s = next
+			inNext = inNext || next.startsBaseSnapshot
 			r.segments = append(r.segments, s)
 		}
 		generations = append(generations, r)
@@ -115,7 +118,8 @@ func (a Archive) forEachSegment(ctx context.Context, objects []segmentInfo, fn f
 	var results []chan result
 	for i, object := range objects {
 		for len(results) < min(len(objects), i+min(i+1, readAheadObjectCount)) {
-			next, done := objects[len(results)], make(chan result, 1)
+			next := objects[len(results)]
+			done := make(chan result, 1)
 			results = append(results, done)
 			downloads.Go(func() {
 				segments, err := readObject(ctx, a.Store, a.Name, next)

@@ -69,8 +69,11 @@ func (s segmentInfo) mergeWithNext(next segmentInfo) segmentInfo {
 	if s.id == 0 {
 		return next
 	}
-	s.lastRecordAt, s.id, s.completesBaseSnapshot, s.hasGapOrKeyspaceDeletion = next.lastRecordAt, next.id, s.completesBaseSnapshot ||
-		next.completesBaseSnapshot, s.hasGapOrKeyspaceDeletion || next.hasGapOrKeyspaceDeletion
+	s.lastRecordAt = next.lastRecordAt
+	s.id = next.id
+	s.completesBaseSnapshot = s.completesBaseSnapshot ||
+		next.completesBaseSnapshot
+	s.hasGapOrKeyspaceDeletion = s.hasGapOrKeyspaceDeletion || next.hasGapOrKeyspaceDeletion
 	return s
 }
 
@@ -112,8 +115,10 @@ func parseSegmentFileName(file string) (s segmentInfo, ok bool) {
 	s.id, errs[2] = strconv.ParseUint(m[3], 16, 64)
 	s.parentID, errs[3] = strconv.ParseUint(m[4], 16, 64)
 	s.lastRecordAt = time.UnixMilli(s.firstRecordAt.UnixMilli() + millis).UTC()
-	s.startsBaseSnapshot, s.completesBaseSnapshot, s.hasCheckpoint, s.hasGapOrKeyspaceDeletion =
-		m[5] != "", m[6] != "", m[7] != "", m[8] != ""
+	s.startsBaseSnapshot = m[5] != ""
+	s.completesBaseSnapshot = m[6] != ""
+	s.hasCheckpoint = m[7] != ""
+	s.hasGapOrKeyspaceDeletion = m[8] != ""
 	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.fileName() == file
 }
 

@@ -36,7 +36,8 @@ type legacyArchiveSummary struct {
 }
 
 func (a Archive) summarizeLegacySegments(ctx context.Context, now time.Time) (f legacyArchiveSummary, err error) {
-	horizon, newest := now.Add(maxClockSkew).UTC().Format(objectNameTimeFormat), ""
+	horizon := now.Add(maxClockSkew).UTC().Format(objectNameTimeFormat)
+	newest := ""
 	err = a.Store.List(ctx, path.Join(a.Name, legacyFormatDirName), "", func(file string, _ bool) error {
 		if file < newest && !strings.HasSuffix(file, "-full.changes") && !strings.HasSuffix(file, "-whole.changes") {
 			return nil // skip older file names without parsing them, because parsing millions of names is slow
@@ -54,7 +55,8 @@ func (a Archive) summarizeLegacySegments(ctx context.Context, now time.Time) (f 
 		case file > horizon:
 			f.hasFutureSegments = true
 		case file > newest:
-			f.newestSegment, newest = s, file
+			f.newestSegment = s
+			newest = file
 		}
 		if s.startsBaseSnapshot || s.completesBaseSnapshot {
 			f.baseSnapshotBoundaries = append(f.baseSnapshotBoundaries, s)
@@ -91,9 +93,10 @@ func (a Archive) writeFormatUpgradeMarker(ctx context.Context, f legacyArchiveSu
 	}
 	at := f.newestSegment.lastRecordAt.Add(time.Millisecond)
 	// Add padding, so that older versions report an unsupported format rather than a truncated object.
-	fence, b := segmentInfo{
+	fence := segmentInfo{
 		dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: formatUpgradeMarkerID,
 		parentID: f.newestSegment.id, startsBaseSnapshot: true,
-	}, encodeObject(make([]byte, 4))
+	}
+	b := encodeObject(make([]byte, 4))
 	return a.Store.Put(ctx, fence.objectName(a.Name), bytes.NewReader(b), int64(len(b)))
 }

@@ -133,7 +133,9 @@ func (a Archive) appendUnmergedSegments(
 	var packsToCheck []uint64
 	known := make(map[uint64]bool, len(packs))
 	for i, p := range packs {
-		if known[p.id] = true; !parents[p.id] || live && i >= len(packs)-unmergedSegmentSearchDepth {
+		known[p.id] = true
+		isRecent := live && i >= len(packs)-unmergedSegmentSearchDepth
+		if !parents[p.id] || isRecent {
 			packsToCheck = append(packsToCheck, p.id)
 		}
 	}
@@ -248,8 +250,9 @@ const maxListAttempts = 5
 func (a Archive) loadSegments(ctx context.Context, targetTime time.Time) ([]segmentInfo, error) {
 	for attempt := 1; ; {
 		all, err := listSegments(ctx, a.Store, a.Name)
+		mayIgnoreError := !targetTime.IsZero() && errors.Is(err, errNewestGenerationMissing)
 		switch {
-		case err != nil && (targetTime.IsZero() || !errors.Is(err, errNewestGenerationMissing)):
+		case err != nil && !mayIgnoreError:
 			return nil, err
 		case len(all) == 0:
 			return nil, failure.Errorf(failure.NotFound, "backup or change archive %q not found in %s", a.Name, a.Store)

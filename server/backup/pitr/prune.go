@@ -142,7 +142,8 @@ func (a Archive) baseSnapshotTimes(ctx context.Context, d generationDir) (start,
 // that must be retained. That is the newest one whose base snapshot was completed before the retention period
 // began. It returns -1 if no base snapshot is that old.
 func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generationDir, archivedMillis int64) (int, error) {
-	expiredMillis, expired := archivedMillis-a.config.Retention.Milliseconds(), a.now().Add(-a.config.Retention)
+	expiredMillis := archivedMillis - a.config.Retention.Milliseconds()
+	expired := a.now().Add(-a.config.Retention)
 	for i, d := range slices.Backward(dirs) {
 		if d.archivedDurationAtStartMillis() > expiredMillis {
 			continue
@@ -202,7 +203,8 @@ func (a *Archiver) pruneLegacySegments(ctx context.Context, superseded bool, arc
 	var before time.Time
 	legacy.forEachBaseSnapshot(func(start, completedAt time.Time) {
 		if !completedAt.After(expired) {
-			before, from = start, completedAt
+			before = start
+			from = completedAt
 		} else if from.IsZero() {
 			from = completedAt
 		}
@@ -243,7 +245,8 @@ func (a Archive) Delete(ctx context.Context) error {
 
 // deleteGeneration deletes the objects of a generation.
 func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
-	dirs, recent := []string{d.packsDir()}, path.Join(d.packsDir(), unmergedSegmentsDirName)
+	dirs := []string{d.packsDir()}
+	recent := path.Join(d.packsDir(), unmergedSegmentsDirName)
 	err := a.Store.List(ctx, path.Join(a.Name, recent), "", func(name string, isDir bool) error {
 		if isDir {
 			dirs = append(dirs, path.Join(recent, name))

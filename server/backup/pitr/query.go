@@ -107,7 +107,10 @@ type recoveryPointLocation struct {
 func (g RecoveryQuery) recoveryPointAt(
 	r *archiveGeneration, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.KeyspaceProgress,
 ) *recoveryPointLocation {
-	if k == nil || response.More || !k.HasReceivedAllKeys || !g.onlySelectedKeyspace && !c.HasReceivedAllKeys() {
+	if k == nil || response.More || !k.HasReceivedAllKeys {
+		return nil
+	}
+	if !g.onlySelectedKeyspace && !c.HasReceivedAllKeys() {
 		return nil
 	}
 	return &recoveryPointLocation{
@@ -161,8 +164,10 @@ func (a Archive) searchGenerationByTime(
 	}
 	starts := r.scanStartIndexes()
 	i := len(starts) - 1
-	for i > 0 && !g.UseLatest && r.segments[starts[i]].firstRecordAt.After(g.Time) &&
-		(g.onlySelectedKeyspace || starts[i] > r.baseSnapshotEndIndex()) {
+	for i > 0 && !g.UseLatest && r.segments[starts[i]].firstRecordAt.After(g.Time) {
+		if !g.onlySelectedKeyspace && starts[i] <= r.baseSnapshotEndIndex() {
+			break
+		}
 		i--
 	}
 	err = retryWithDecreasingIndex(i, func(i int) (bool, error) {
@@ -172,12 +177,15 @@ func (a Archive) searchGenerationByTime(
 			point := g.recoveryPointAt(r, at, response, &sc.feedCursor, g.selectKeyspace(&sc.feedCursor))
 			if g.UseLatest || !at.After(g.Time) {
 				if point != nil {
-					s.recoveryPointBeforeTarget, s.isWithinMaxLag = point, g.UseLatest || g.Time.Sub(at) <= MaxRecoveryPointLag
+					s.recoveryPointBeforeTarget = point
+					s.isWithinMaxLag = g.UseLatest || g.Time.Sub(at) <= MaxRecoveryPointLag
 				}
 				return nil
 			}
-			s.recoveryPointAfterTarget, s.startsAfterTarget = point, s.recoveryPointBeforeTarget == nil
-			if s.isWithinMaxLag || s.recoveryPointAfterTarget != nil || s.startsAfterTarget && skipLater {
+			s.recoveryPointAfterTarget = point
+			s.startsAfterTarget = s.recoveryPointBeforeTarget == nil
+			skipGeneration := s.startsAfterTarget && skipLater
+			if s.isWithinMaxLag || s.recoveryPointAfterTarget != nil || skipGeneration {
 				return errStopIteration
 			}
 			return nil
@@ -203,12 +211,16 @@ func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g Recov
 		case err != nil:
 			return nil, err
 		case s.recoveryPointAfterTarget != nil:
-			after, later = s.recoveryPointAfterTarget, nil
+			after = s.recoveryPointAfterTarget
+			later = nil
 		case s.startsAfterTarget && !r.baseSnapshotEndTime().IsZero():
 			later = r
 		}
-		if before == nil || s.recoveryPointBeforeTarget != nil && s.recoveryPointBeforeTarget.Time.After(before.Time) {
-			before, reached = s.recoveryPointBeforeTarget, s.isWithinMaxLag
+		isCloser := before != nil && s.recoveryPointBeforeTarget != nil &&
+			s.recoveryPointBeforeTarget.Time.After(before.Time)
+		if before == nil || isCloser {
+			before = s.recoveryPointBeforeTarget
+			reached = s.isWithinMaxLag
 		}
 		if reached && !g.UseLatest && !r.endTime().Before(g.Time) {
 			break

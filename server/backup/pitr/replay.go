@@ -55,7 +55,8 @@ func (a Archive) Replay(
 func (r *ReplayResult) applyRecords(ctx context.Context, a Archive, m *recoveryPointLocation) error {
 	reached := false
 	err := a.forEachSegment(ctx, m.generation.segments, func(s *storedSegment) error {
-		r.Compression, r.Encryption = s.Compression, max(r.Encryption, s.Encryption)
+		r.Compression = s.Compression
+		r.Encryption = max(r.Encryption, s.Encryption)
 		return s.forEachRecord(a.AgeIdentities, func(at time.Time, response *metastorepb.ChangesResponse) (err error) {
 			if at.After(m.Time) {
 				reached, err = r.ApplyUpToRevision(response, m.keyspaceOriginalID, m.Revision)

@@ -22,8 +22,9 @@ const revisionBumpDetectionThreshold = 100_000_000
 func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointLocation, error) {
 	var ranges, matches []*revisionRange
 	for _, r := range slices.Backward(buildGenerations(all)) {
-		if g.isAfterTarget(r.segments[0].firstRecordAt) ||
-			!g.Time.IsZero() && len(matches) > 0 && !r.endTime().After(matches[len(matches)-1].pointBeforeTarget.Time) {
+		predatesMatch := !g.Time.IsZero() && len(matches) > 0 &&
+			!r.endTime().After(matches[len(matches)-1].pointBeforeTarget.Time)
+		if g.isAfterTarget(r.segments[0].firstRecordAt) || predatesMatch {
 			continue
 		}
 		more, err := a.searchGenerationByRevision(ctx, r, g)
@@ -45,7 +46,8 @@ func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g R
 			return failure.CheckClusterID(strconv.FormatUint(u.clusterID, 16), g.clusterID) != nil
 		}
 		if sameCluster := slices.DeleteFunc(slices.Clone(ranges), isOtherCluster); len(g.rangesContainingRevision(sameCluster)) > 0 {
-			ranges, matches = sameCluster, g.rangesContainingRevision(sameCluster)
+			ranges = sameCluster
+			matches = g.rangesContainingRevision(sameCluster)
 		}
 		if err := a.checkRevisionUnambiguous(g, ranges, matches); err != nil {
 			return nil, err
@@ -86,9 +88,10 @@ func (g RecoveryQuery) rangesContainingRevision(ranges []*revisionRange) (matche
 // time or the keyspace's revision stayed at rev between them.
 func (u *revisionRange) hasSameDataAtRevision(earlier *revisionRange, rev int64) bool {
 	previous, current := earlier.endPosition, u.startPosition
-	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart &&
-		(previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
-	return u.revisionHistoryID == earlier.revisionHistoryID && (stayed || !u.startTime.After(earlier.endTime))
+	checksumsAgree := previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0
+	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart && checksumsAgree
+	isContinuous := stayed || !u.startTime.After(earlier.endTime)
+	return u.revisionHistoryID == earlier.revisionHistoryID && isContinuous
 }
 
 // formatUntilFlag returns the --until flag that selects this range's recovery point, for error messages.
@@ -112,8 +115,8 @@ func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, ranges, matches []*re
 	m := matches[0]
 	if slices.ContainsFunc(ranges, func(u *revisionRange) bool {
 		above := u.startPosition.Revision - g.Revision
-		return (u.revisionHistoryID != m.revisionHistoryID || u.revisionDecreasedAtStart) &&
-			u.startTime.After(m.pointBeforeTarget.Time) && above < revisionBumpDetectionThreshold
+		isOtherHistory := u.revisionHistoryID != m.revisionHistoryID || u.revisionDecreasedAtStart
+		return isOtherHistory && u.startTime.After(m.pointBeforeTarget.Time) && above < revisionBumpDetectionThreshold
 	}) {
 		return failure.Errorf(failure.NoRecoveryPoint, "revision %d of keyspace %q is ambiguous: change archive %q contains it "+
 			"only in an abandoned history, but a later history may have had it too; to restore the abandoned history, add %s",
@@ -132,7 +135,11 @@ func (a Archive) revisionNotFoundError(ctx context.Context, ranges []*revisionRa
 			if before == nil || u.pointBeforeTarget.Revision > before.Revision {
 				before = u.pointBeforeTarget
 			}
-		case u.endPosition.Revision > g.Revision && (u.pointAfterTarget != nil || !u.generation.baseSnapshotEndTime().IsZero()):
+		case u.endPosition.Revision > g.Revision:
+			isRestorable := u.pointAfterTarget != nil || !u.generation.baseSnapshotEndTime().IsZero()
+			if !isRestorable {
+				continue
+			}
 			if above == nil || u.endPosition.Revision < above.endPosition.Revision {
 				above = u
 			}

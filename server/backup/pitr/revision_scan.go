@@ -171,7 +171,8 @@ func (s *revisionScan) beginRange(at time.Time, k *changefeed.KeyspaceProgress) 
 
 // onRecord updates the revision ranges with the next change feed response.
 func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) error {
-	k, late := s.selectKeyspace(&s.feedCursor), s.isAfterTarget(at)
+	k := s.selectKeyspace(&s.feedCursor)
+	late := s.isAfterTarget(at)
 	begins := func(c *metastorepb.KeyspaceChanges) bool {
 		return changefeed.RestartsChangeFeed(c) && c.Position.Origin == k.Position.Origin
 	}
@@ -186,21 +187,27 @@ func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) er
 		s.beginRange(at, k)
 		s.currentRange.revisionDecreasedAtStart = previous != nil && k.Position.Revision <= previous.newestSeenRevision
 	}
-	u, rev, point := s.currentRange, k.Position.Revision, s.recoveryPointAt(s.generation, at, r, &s.feedCursor, k)
+	u := s.currentRange
+	rev := k.Position.Revision
+	point := s.recoveryPointAt(s.generation, at, r, &s.feedCursor, k)
 	if u.newestSeenRevision = rev; u.endPosition.Revision <= s.Revision {
-		u.endTime, u.endPosition = at, k.Position
+		u.endTime = at
+		u.endPosition = k.Position
 	}
 	switch {
 	case point != nil && rev <= s.Revision && !late:
-		u.pointBeforeTarget, u.archivedDurationAtPointMillis = point, s.currentSegmentHeader.ArchivedDurationMillis
+		u.pointBeforeTarget = point
+		u.archivedDurationAtPointMillis = s.currentSegmentHeader.ArchivedDurationMillis
 	case u.pointBeforeTarget != nil: // a restore can start at pointBeforeTarget and replay changes up to this revision
 		u.pointBeforeTarget.Revision = min(rev, s.Revision)
 	case rev > s.Revision && u.pointAfterTarget == nil:
 		u.pointAfterTarget = point
 	}
 	passed := rev > s.Revision && !s.monotonicRevisionStartTime.IsZero() && !at.Before(s.monotonicRevisionStartTime)
-	if late && (u.pointBeforeTarget == nil || point != nil || rev >= s.Revision) || passed ||
-		s.stopAtPointAfterTarget && u.pointAfterTarget != nil {
+	mayAdvancePoint := u.pointBeforeTarget != nil && point == nil && rev < s.Revision
+	passedTime := late && !mayAdvancePoint
+	foundPointAfter := s.stopAtPointAfterTarget && u.pointAfterTarget != nil
+	if passedTime || passed || foundPointAfter {
 		return errStopIteration
 	}
 	return nil

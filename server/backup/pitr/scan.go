@@ -69,13 +69,16 @@ func (s *generationScan) seekToCheckpoint(object int, checkpoint *metastorepb.Ch
 	for _, k := range checkpoint.Keyspaces {
 		// While a new base snapshot is in progress, the Copied flag may still refer to the previous base
 		// snapshot. This scan does not read that snapshot, so clear the flag.
-		k.Copied = k.Copied && (afterBase || !k.GetPosition().GetCopying())
+		if !afterBase && k.GetPosition().GetCopying() {
+			k.Copied = false
+		}
 	}
 	if err := s.feedCursor.ApplyResponse(checkpoint); err != nil {
 		return err
 	}
 	k := s.selectKeyspace(&s.feedCursor)
-	s.mayHaveSkippedRecoveryPoints = afterBase || s.onlySelectedKeyspace && k != nil && k.HasReceivedAllKeys
+	selectedIsComplete := s.onlySelectedKeyspace && k != nil && k.HasReceivedAllKeys
+	s.mayHaveSkippedRecoveryPoints = afterBase || selectedIsComplete
 	return nil
 }
 

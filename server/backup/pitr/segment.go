@@ -169,11 +169,13 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 	if len(b) <= len(segmentMagic)+sha256.Size || !bytes.HasPrefix(b, []byte(segmentMagic)) {
 		return nil, failure.Errorf(failure.Corrupt, "not a change archive segment")
 	}
-	b, sum := b[:len(b)-sha256.Size], b[len(b)-sha256.Size:]
+	sum := b[len(b)-sha256.Size:]
+	b = b[:len(b)-sha256.Size]
 	if got := sha256.Sum256(b); !bytes.Equal(got[:], sum) {
 		return nil, failure.Errorf(failure.Corrupt, "checksum mismatch: computed SHA-256 %x, but the object's trailer has %x", got, sum)
 	}
-	format, b := b[len(segmentMagic)], b[len(segmentMagic)+1:]
+	format := b[len(segmentMagic)]
+	b = b[len(segmentMagic)+1:]
 	if format > segmentFormatVersion {
 		return nil, failure.Errorf(failure.NewerFormat,
 			"the object has format %d, but this version supports only up to %d; use a newer version", format, segmentFormatVersion)
@@ -185,7 +187,8 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 			s.info, ok = parseSegmentFileName(s.FileName)
 		}
 		if format == legacyFormatVersion {
-			s.encodedRecords, rest = rest, nil
+			s.encodedRecords = rest
+			rest = nil
 		} else if ok {
 			s.encodedRecords, rest, ok = cutLengthPrefixed(rest)
 			s.encodedSegment = b[:len(b)-len(rest)]
@@ -193,7 +196,8 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 		if !ok {
 			return nil, failure.Errorf(failure.Corrupt, "cannot parse the header of segment %d", len(all)+1)
 		}
-		all, b = append(all, s), rest
+		all = append(all, s)
+		b = rest
 	}
 	return all, nil
 }

@@ -13,7 +13,8 @@ type ArchiverStepper struct{ *Archiver }
 // packSize segments into one object.
 func NewArchiverStepper(c ArchiverConfig, now func() time.Time, packSize int) ArchiverStepper {
 	a := NewArchiver(c)
-	a.now, a.segmentsPerPack = now, packSize
+	a.now = now
+	a.segmentsPerPack = packSize
 	return ArchiverStepper{a}
 }
 
@@ -41,7 +42,8 @@ func (s ArchiverStepper) Flush(ctx context.Context) error { return s.flushOpenSe
 // ForceCheckpoint makes the archiver write a checkpoint (a record of all keyspaces' positions) at the next
 // opportunity. It also sets the number of segments that are merged into one object to packSize.
 func (s ArchiverStepper) ForceCheckpoint(packSize int) {
-	s.segmentsPerPack, s.bytesSinceCheckpoint = packSize, packFlushThresholdBytes
+	s.segmentsPerPack = packSize
+	s.bytesSinceCheckpoint = packFlushThresholdBytes
 }
 
 // DeleteMergedSegments deletes the small segments that have been merged into a larger object. In production,
