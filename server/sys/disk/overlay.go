@@ -235,7 +235,8 @@ func (h *overlayHandle) Truncate(sizeBytes int64) error {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
 	f := h.file
-	f.validBaseBytes, f.sizeBytes = min(f.validBaseBytes, sizeBytes), sizeBytes
+	f.validBaseBytes = min(f.validBaseBytes, sizeBytes)
+	f.sizeBytes = sizeBytes
 	for i, w := range f.writes {
 		f.writes[i].data = w.data[:min(max(sizeBytes-w.offset, 0), int64(len(w.data)))]
 	}

@@ -25,7 +25,8 @@ func ExplainPermissionError(err error) error {
 	if statErr != nil {
 		return err
 	}
-	user, groups := os.Getuid(), processGroupIDs()
+	user := os.Getuid()
+	groups := processGroupIDs()
 	if user < 0 { // this system has no user IDs
 		return err
 	}

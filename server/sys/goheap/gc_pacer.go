@@ -119,7 +119,8 @@ func (p *gcPacer) adjustGCPercent() {
 	metrics.Read(live)
 	liveBytes := int64(live[0].Value.Uint64())
 	now := time.Now()
-	p.headroomBytes, p.lastGCTime = nextGCHeadroomBytes(p.headroomBytes, p.heapLimitBytes, now.Sub(p.lastGCTime)), now
+	p.headroomBytes = nextGCHeadroomBytes(p.headroomBytes, p.heapLimitBytes, now.Sub(p.lastGCTime))
+	p.lastGCTime = now
 	percent := gcPercentForHeadroom(liveBytes, p.headroomBytes)
 	if p.memberIsStarting.Load() {
 		percent = max(percent, defaultGCPercent)

@@ -27,7 +27,8 @@ func enableHugePages(size, limitBytes, liveBytes int64) {
 		// live heap, to allow for an equal amount of garbage.
 		size = min(size, limitBytes/4*3-2*liveBytes)
 	}
-	if limitBytes > 0 && limitBytes < minLimitBytesForHugePages || size <= 0 || !canMapAddressSpace(size) {
+	isLimitTooLow := limitBytes > 0 && limitBytes < minLimitBytesForHugePages
+	if isLimitTooLow || size <= 0 || !canMapAddressSpace(size) {
 		return
 	}
 	// Allocate the region with a strings.Builder, because Go does not zero its memory. Zeroing a slice of

@@ -23,6 +23,7 @@ func HeapLimitBytes(totalBytes, nativeBytes int64) int64 {
 func IsExhausted() bool {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(samples)
-	live, limit := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+	live := samples[0].Value.Uint64()
+	limit := samples[1].Value.Uint64()
 	return live > limit-limit/heapLimitHeadroomDivisor
 }

@@ -55,6 +55,7 @@ func (d *contentionDetector) observe(now time.Time, usedCPUTime time.Duration, r
 		spent := time.Duration(float64(usedCPUTime-d.prevCPUTime) / (maxCPUUtilization * d.availableCPUs))
 		d.credit = min(max(d.credit+now.Sub(d.prevSampleTime)-spent, -maxCPUDebt), maxCPUCredit)
 	}
-	d.prevSampleTime, d.prevCPUTime = now, usedCPUTime
+	d.prevSampleTime = now
+	d.prevCPUTime = usedCPUTime
 	return d.credit < 0 || runnableGoroutines >= gomaxprocs
 }

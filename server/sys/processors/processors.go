@@ -114,7 +114,9 @@ func (c *gomaxprocsGovernor) observeSample(s cpuLoadSample) (singleCPU bool) {
 				c.singleCPURetryBackoff = 0
 			}
 			c.singleCPURetryBackoff = min(max(c.singleCPURetryBackoff, lowUsageTimeBeforeSingleCPU), maxSingleCPURetryBackoff)
-			c.usingSingleCPU, c.timeInCurrentMode, c.timeAtLowCPUUsage = false, 0, 0
+			c.usingSingleCPU = false
+			c.timeInCurrentMode = 0
+			c.timeAtLowCPUUsage = 0
 		}
 		return c.usingSingleCPU
 	}
@@ -122,7 +124,9 @@ func (c *gomaxprocsGovernor) observeSample(s cpuLoadSample) (singleCPU bool) {
 		c.timeAtLowCPUUsage = 0
 	}
 	if c.timeAtLowCPUUsage >= lowUsageTimeBeforeSingleCPU && c.timeInCurrentMode >= c.singleCPURetryBackoff {
-		c.usingSingleCPU, c.timeInCurrentMode, c.avgUsedCPUs = true, 0, 0
+		c.usingSingleCPU = true
+		c.timeInCurrentMode = 0
+		c.avgUsedCPUs = 0
 	}
 	return c.usingSingleCPU
 }
@@ -170,6 +174,7 @@ func (m *cpuLoadMeter) readSample() (s cpuLoadSample) {
 		s.hasLongRunningTask = true
 	default:
 	}
-	m.prevCPUTime, m.prevSampleTime = cpu, now
+	m.prevCPUTime = cpu
+	m.prevSampleTime = now
 	return s
 }

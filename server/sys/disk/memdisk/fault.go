@@ -9,7 +9,9 @@ func (m *FS) Crash() {
 	m.root.simulateCrash(m.rng)
 	m.lockedPaths = map[string]bool{}
 	m.crashCount++
-	m.crashPointReached, m.opsUntilCrash, m.syncsUntilFailure = false, -1, -1
+	m.crashPointReached = false
+	m.opsUntilCrash = -1
+	m.syncsUntilFailure = -1
 }
 
 // CrashAfterOperations sets a crash point. The given number of mutating operations (writes, syncs and directory

@@ -143,7 +143,8 @@ func (n *inode) simulateFileCrash(rng *rand.Rand) {
 			copy(dst, src[:rng.IntN(len(src)+1)])
 		}
 	}
-	n.data, n.durableData = after, bytes.Clone(after)
+	n.data = after
+	n.durableData = bytes.Clone(after)
 	clear(n.dirtySectors)
 }
 
@@ -174,7 +175,8 @@ func (n *inode) clone(seen map[*inode]*inode) *inode {
 		bitRotMaskByOffset: maps.Clone(n.bitRotMaskByOffset),
 	}
 	seen[n] = c
-	c.childByName, c.durableChildByName = cloneDirEntries(n.childByName, seen), cloneDirEntries(n.durableChildByName, seen)
+	c.childByName = cloneDirEntries(n.childByName, seen)
+	c.durableChildByName = cloneDirEntries(n.durableChildByName, seen)
 	for _, op := range n.unsyncedDirChanges {
 		if op.addedInode != nil {
 			op.addedInode = op.addedInode.clone(seen)
