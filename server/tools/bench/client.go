@@ -81,7 +81,9 @@ func (c lightweightGRPCClient) runWorker(s *worker, ended func()) {
 			ended()
 			return
 		}
-		call.Method, call.Request, call.Reply = s.rpcMethod, s.request, s.reply
+		call.Method = s.rpcMethod
+		call.Request = s.request
+		call.Reply = s.reply
 		if err := c.StartCall(call); err != nil {
 			s.abortAllWorkers(err)
 			ended()

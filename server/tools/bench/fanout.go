@@ -92,10 +92,14 @@ func (f *watchFanOutScenario) measure(ctx context.Context, rec *latencyRecorder)
 
 func (f *watchFanOutScenario) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
-	s.keyIndex, s.opKind = int(s.opSequenceNumber%int64(f.run.config.WatchedKeyCount)), opKindPut
+	s.keyIndex = int(s.opSequenceNumber % int64(f.run.config.WatchedKeyCount))
+	s.opKind = opKindPut
 	s.keyBuf = f.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
-	c.request.Key, c.request.Value = s.keyBuf, f.run.dataset.timestampedValue(c.request.Value, s.keyIndex, time.Since(f.startTime))
-	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	c.request.Key = s.keyBuf
+	c.request.Value = f.run.dataset.timestampedValue(c.request.Value, s.keyIndex, time.Since(f.startTime))
+	s.rpcMethod = pb.KV_Put_FullMethodName
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }
 

@@ -59,7 +59,8 @@ func (r *benchmarkRun) measureBackgroundTaskImpact(
 	close(quit)
 	err = errors.Join(err, <-ended)
 	rec.finishReportingInterval()
-	p99, longest := rec.percentileMicros(opKindPutDuringBackgroundTask, 99), rec.percentileMicros(opKindPutDuringBackgroundTask, 100)
+	p99 := rec.percentileMicros(opKindPutDuringBackgroundTask, 99)
+	longest := rec.percentileMicros(opKindPutDuringBackgroundTask, 100)
 	return []ScenarioMetric{
 		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.percentileMicros(opKindPutBaseline, 99)), "times"},
 		{"longest put beside " + name, longest / 1000, "ms"},
@@ -173,7 +174,8 @@ func (g *watchLagScenario) prepare(ctx context.Context, _ *latencyRecorder) erro
 	err := errors.Join(g.run.workerClients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &before),
 		g.run.runLoop(ctx, l, max(preloadWorkerCount, c.InFlightRequests)),
 		g.run.workerClients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &after))
-	g.watchStartRev, g.catchUpTargetRev = before.Header.GetRevision()+1, after.Header.GetRevision()
+	g.watchStartRev = before.Header.GetRevision() + 1
+	g.catchUpTargetRev = after.Header.GetRevision()
 	if err == nil && g.catchUpTargetRev-g.watchStartRev+1 != int64(c.WatcherLagRevisions) {
 		return newBadResponseError("%d writes created %d revisions; is another client writing?", c.WatcherLagRevisions,
 			g.catchUpTargetRev-g.watchStartRev+1)

@@ -111,7 +111,8 @@ func (k *kubernetesScenario) prepareNextRequest(s *worker) bool {
 		k.run.pickKeyOwnedByWorker(s, k.objectCount)
 		k.prepareRange(s, &pb.RangeRequest{Key: s.keyBuf})
 	case p < createDeleteOpPercent+getOpPercent+listOpPercent:
-		s.opKind, s.keyIndex = opKindList, s.rng.IntN(k.objectCount)
+		s.opKind = opKindList
+		s.keyIndex = s.rng.IntN(k.objectCount)
 		k.prepareRange(s, &pb.RangeRequest{
 			Key: k.run.dataset.appendKey(nil, s.keyIndex), RangeEnd: k.run.dataset.appendKey(nil, k.objectCount),
 			Limit: kubernetesListPageSize,
@@ -130,7 +131,9 @@ func (k *kubernetesScenario) prepareNextRequest(s *worker) bool {
 }
 
 func (k *kubernetesScenario) prepareRange(s *worker, request *pb.RangeRequest) {
-	s.rpcMethod, s.request, s.reply = pb.KV_Range_FullMethodName, request, &pb.RangeResponse{}
+	s.rpcMethod = pb.KV_Range_FullMethodName
+	s.request = request
+	s.reply = &pb.RangeResponse{}
 }
 
 func (k *kubernetesScenario) prepareCreateOrDelete(s *worker) {

@@ -72,8 +72,11 @@ type putWorkload struct{ run *benchmarkRun }
 func (p putWorkload) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	p.run.pickKey(s)
-	c.request.Key, c.request.Value = s.keyBuf, p.run.dataset.valueForNthWrite(s.keyIndex, 0)
-	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	c.request.Key = s.keyBuf
+	c.request.Value = p.run.dataset.valueForNthWrite(s.keyIndex, 0)
+	s.rpcMethod = pb.KV_Put_FullMethodName
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }
 
@@ -86,8 +89,11 @@ type getWorkload struct{ run *benchmarkRun }
 func (g getWorkload) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.RangeRequest, pb.RangeResponse](s)
 	g.run.pickKey(s)
-	c.request.Key, c.request.Serializable = s.keyBuf, g.run.config.SerializableReads
-	s.rpcMethod, s.request, s.reply = pb.KV_Range_FullMethodName, &c.request, &c.reply
+	c.request.Key = s.keyBuf
+	c.request.Serializable = g.run.config.SerializableReads
+	s.rpcMethod = pb.KV_Range_FullMethodName
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }
 
@@ -112,7 +118,9 @@ func (d deleteWorkload) prepareNextRequest(s *worker) bool {
 	s.keyIndex = int(s.opSequenceNumber)
 	s.keyBuf = d.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 	c.request.Key = s.keyBuf
-	s.rpcMethod, s.request, s.reply = pb.KV_DeleteRange_FullMethodName, &c.request, &c.reply
+	s.rpcMethod = pb.KV_DeleteRange_FullMethodName
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }
 
@@ -158,7 +166,9 @@ func (f preloadWorkload) prepareNextRequest(s *worker) bool {
 		put := &pb.PutRequest{Key: f.run.dataset.appendKey(nil, i), Value: f.run.dataset.valueForNthWrite(i, 0)}
 		request.Success = append(request.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	}
-	s.rpcMethod, s.request, s.reply = pb.KV_Txn_FullMethodName, request, &pb.TxnResponse{}
+	s.rpcMethod = pb.KV_Txn_FullMethodName
+	s.request = request
+	s.reply = &pb.TxnResponse{}
 	return true
 }
 

@@ -52,12 +52,15 @@ type leaseGrantWorkload struct {
 func (g leaseGrantWorkload) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.LeaseGrantRequest, pb.LeaseGrantResponse](s)
 	c.request.TTL = g.nextTTLSeconds()
-	s.rpcMethod, s.request, s.reply = pb.Lease_LeaseGrant_FullMethodName, &c.request, &c.reply
+	s.rpcMethod = pb.Lease_LeaseGrant_FullMethodName
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }
 
 func (g leaseGrantWorkload) checkResponse(s *worker) error {
-	reply, requestedTTL := s.reply.(*pb.LeaseGrantResponse), s.request.(*pb.LeaseGrantRequest).TTL
+	reply := s.reply.(*pb.LeaseGrantResponse)
+	requestedTTL := s.request.(*pb.LeaseGrantRequest).TTL
 	switch {
 	case reply.ID == 0 || reply.Error != "":
 		return newBadResponseError("a lease was not granted")
@@ -85,7 +88,8 @@ type leaseKeepAliveScenario struct {
 
 func newLeaseKeepAliveScenario(r *benchmarkRun) *leaseKeepAliveScenario {
 	n := &leaseKeepAliveScenario{closedLoopScenario: closedLoopScenario{run: r, opKindNames: []string{"renewal"}}}
-	n.workload, n.runCustomOperation = n, n.renewLease
+	n.workload = n
+	n.runCustomOperation = n.renewLease
 	n.streamByWorker = make([]rpcStream, r.config.InFlightRequests)
 	n.leaseIDs = make([]int64, r.config.LeaseCount)
 	return n
@@ -112,7 +116,8 @@ func (n *leaseKeepAliveScenario) close() {
 func (n *leaseKeepAliveScenario) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse](s)
 	c.request.ID = n.leaseIDs[s.opSequenceNumber%int64(len(n.leaseIDs))]
-	s.request, s.reply = &c.request, &c.reply
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }
 
@@ -171,16 +176,19 @@ func (x *leaseExpiryScenario) prepare(ctx context.Context, rec *latencyRecorder)
 	if c.LeaseCount < 1 || c.LeaseCount > c.DistinctKeyCount {
 		return invalidFlagError("leases", c.LeaseCount, "1 to --key-space")
 	}
-	x.leaseIDs, x.deletedByKeyIndex = make([]int64, c.LeaseCount), make([]bool, c.LeaseCount)
-	x.earliestExpiryTimes, x.expectedExpiryTimes = make([]time.Time, c.LeaseCount), make([]time.Time, c.LeaseCount)
+	x.leaseIDs = make([]int64, c.LeaseCount)
+	x.deletedByKeyIndex = make([]bool, c.LeaseCount)
+	x.earliestExpiryTimes = make([]time.Time, c.LeaseCount)
+	x.expectedExpiryTimes = make([]time.Time, c.LeaseCount)
 	x.latencyShard = rec.shardForWorker(0)
 	ttl := time.Duration(c.LeaseTTLSeconds) * time.Second
 	x.targetExpiryTime = time.Now().Add(ttl)
 	remainingTTL := func() int64 { return max(1, int64((time.Until(x.targetExpiryTime)+time.Second-1)/time.Second)) }
 	granted := func(s *worker, id, ttl int64) {
 		lifetime := time.Duration(ttl) * time.Second
-		x.leaseIDs[s.opSequenceNumber], x.earliestExpiryTimes[s.opSequenceNumber], x.expectedExpiryTimes[s.opSequenceNumber] =
-			id, s.requestStartTime.Add(lifetime), time.Now().Add(lifetime)
+		x.leaseIDs[s.opSequenceNumber] = id
+		x.earliestExpiryTimes[s.opSequenceNumber] = s.requestStartTime.Add(lifetime)
+		x.expectedExpiryTimes[s.opSequenceNumber] = time.Now().Add(lifetime)
 	}
 	attach := &workloadLoop{
 		workload: leasedPutWorkload{putWorkload{x.run}, x.leaseIDs}, errorCounter: &x.run.errorCounter, maxOperations: int64(c.LeaseCount),
@@ -220,8 +228,10 @@ func (x *leaseExpiryScenario) onEvent(_ *watcher, e *mvccpb.Event) error {
 }
 
 func (x *leaseExpiryScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
-	writes, written := x.run.newLatencyRecordingLoop(unleasedPutWorkload{putWorkload{x.run}}, rec), make(chan error, 1)
-	writes.maxOperations, writes.deadline = 0, time.Time{}
+	writes := x.run.newLatencyRecordingLoop(unleasedPutWorkload{putWorkload{x.run}}, rec)
+	written := make(chan error, 1)
+	writes.maxOperations = 0
+	writes.deadline = time.Time{}
 	go func() { written <- x.writeDuringExpiry(ctx, writes) }()
 	err := x.watches.waitForExpectedEvents(ctx, time.Until(x.targetExpiryTime)+time.Second)
 	writes.stopped.Store(true)
@@ -256,10 +266,14 @@ type unleasedPutWorkload struct{ putWorkload }
 func (b unleasedPutWorkload) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	first := b.run.config.LeaseCount
-	s.opKind, s.keyIndex = 1, first+int(s.opSequenceNumber)%(b.run.config.DistinctKeyCount-first)
+	s.opKind = 1
+	s.keyIndex = first + int(s.opSequenceNumber)%(b.run.config.DistinctKeyCount-first)
 	s.keyBuf = b.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
-	c.request.Key, c.request.Value = s.keyBuf, b.run.dataset.valueForNthWrite(s.keyIndex, 0)
-	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	c.request.Key = s.keyBuf
+	c.request.Value = b.run.dataset.valueForNthWrite(s.keyIndex, 0)
+	s.rpcMethod = pb.KV_Put_FullMethodName
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }
 
@@ -273,8 +287,11 @@ func (a leasedPutWorkload) prepareNextRequest(s *worker) bool {
 	c := reusableRPCMessages[pb.PutRequest, pb.PutResponse](s)
 	s.keyIndex = int(s.opSequenceNumber)
 	s.keyBuf = a.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
-	c.request.Key, c.request.Value, c.request.Lease =
-		s.keyBuf, a.run.dataset.valueForNthWrite(s.keyIndex, 0), a.leaseIDs[s.opSequenceNumber]
-	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	c.request.Key = s.keyBuf
+	c.request.Value = a.run.dataset.valueForNthWrite(s.keyIndex, 0)
+	c.request.Lease = a.leaseIDs[s.opSequenceNumber]
+	s.rpcMethod = pb.KV_Put_FullMethodName
+	s.request = &c.request
+	s.reply = &c.reply
 	return true
 }

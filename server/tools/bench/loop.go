@@ -77,7 +77,8 @@ func (s *worker) prepareNextRequest() bool {
 		return false
 	}
 	s.opSequenceNumber = l.issuedOpCount.Add(1) - 1
-	return (l.maxOperations == 0 || s.opSequenceNumber < l.maxOperations) && l.workload.prepareNextRequest(s)
+	withinLimit := l.maxOperations == 0 || s.opSequenceNumber < l.maxOperations
+	return withinLimit && l.workload.prepareNextRequest(s)
 }
 
 // finishRequest verifies and records the result of the request.
@@ -158,7 +159,8 @@ func (r *benchmarkRun) runLoop(ctx context.Context, l *workloadLoop, n int) erro
 func (r *benchmarkRun) stopLoopOnCancelOrTimeout(ctx context.Context, l *workloadLoop, done chan struct{}) {
 	stalled := time.NewTicker(r.config.ResponseTimeout)
 	defer stalled.Stop()
-	before, cancelled := l.finishedOpCount.Load(), ctx.Done()
+	before := l.finishedOpCount.Load()
+	cancelled := ctx.Done()
 	for {
 		select {
 		case <-done:
@@ -211,8 +213,11 @@ func (e *errorCounter) summaryError() error {
 	var sum, maxCount int64
 	var text string
 	for t, n := range e.countByMessage {
-		if sum += n; n > maxCount || n == maxCount && t < text {
-			maxCount, text = n, t
+		sum += n
+		winsTie := n == maxCount && t < text
+		if n > maxCount || winsTie {
+			maxCount = n
+			text = t
 		}
 	}
 	if sum == 0 {

@@ -44,10 +44,12 @@ func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 	low, high := math.Inf(1), 1.0
 	for _, at := range p.LatencyPercentiles {
 		if at.LatencyMicros > 0 {
-			low, high = min(low, at.LatencyMicros), max(high, at.LatencyMicros)
+			low = min(low, at.LatencyMicros)
+			high = max(high, at.LatencyMicros)
 		}
 	}
-	low, high = math.Floor(math.Log10(min(low, high))), math.Ceil(math.Log10(high*1.0001))
+	low = math.Floor(math.Log10(min(low, high)))
+	high = math.Ceil(math.Log10(high * 1.0001))
 	y := func(micros float64) float64 {
 		return top + plotHeight*(1-(math.Log10(max(micros, math.Pow(10, low)))-low)/(high-low))
 	}
@@ -76,9 +78,13 @@ func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 
 // plotTimeSeries plots throughput (left axis) and p99 latency (right axis) over time.
 func (p *Report) plotTimeSeries(b *strings.Builder, top float64) {
-	end, maxThroughput, maxP99 := 1e-3, 1.0, 1.0
+	end := 1e-3
+	maxThroughput := 1.0
+	maxP99 := 1.0
 	for _, s := range p.IntervalSeries {
-		end, maxThroughput, maxP99 = max(end, s.ElapsedSeconds), max(maxThroughput, s.OpsPerSecond), max(maxP99, s.P99Micros)
+		end = max(end, s.ElapsedSeconds)
+		maxThroughput = max(maxThroughput, s.OpsPerSecond)
+		maxP99 = max(maxP99, s.P99Micros)
 	}
 	drawAxes(b, top, "throughput and p99 latency over time")
 	for _, part := range []float64{0, 0.25, 0.5, 0.75, 1} {

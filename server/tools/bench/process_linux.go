@@ -35,7 +35,8 @@ func readProcessUsage(pid int) (p processUsage, err error) {
 		return p, fmt.Errorf("--server-pid=%d: %w", pid, err)
 	}
 	p.cpuTime = time.Duration(user+system) * procClockTick
-	p.rssBytes, p.rssPeakBytes = status["VmRSS"]<<10, status["VmHWM"]<<10
+	p.rssBytes = status["VmRSS"] << 10
+	p.rssPeakBytes = status["VmHWM"] << 10
 	if io, err := readProcNumericFields(dir + "io"); err == nil {
 		p.writtenBytes = io["write_bytes"]
 	}

@@ -33,17 +33,24 @@ type rangeWorkload struct {
 }
 
 func (g rangeWorkload) prepareNextRequest(s *worker) bool {
-	c, d := g.run.config, g.run.dataset
+	c := g.run.config
+	d := g.run.dataset
 	q := reusableRPCMessages[pb.RangeRequest, pb.RangeResponse](s)
 	s.keyIndex = s.rng.IntN(c.DistinctKeyCount - g.keysPerRange + 1)
 	s.keyBuf = d.appendKey(s.keyBuf[:0], s.keyIndex)
 	s.rangeEndBuf = d.appendKey(s.rangeEndBuf[:0], s.keyIndex+g.keysPerRange)
-	q.request.Key, q.request.RangeEnd = s.keyBuf, s.rangeEndBuf
+	q.request.Key = s.keyBuf
+	q.request.RangeEnd = s.rangeEndBuf
 	if c.ReadAllKeysUnderPrefix {
-		q.request.Key, q.request.RangeEnd = d.keyPrefix, d.rangeEnd()
+		q.request.Key = d.keyPrefix
+		q.request.RangeEnd = d.rangeEnd()
 	}
-	q.request.Serializable, q.request.CountOnly, q.request.KeysOnly = c.SerializableReads, c.CountOnly, c.KeysOnly
-	s.rpcMethod, s.request, s.reply = pb.KV_Range_FullMethodName, &q.request, &q.reply
+	q.request.Serializable = c.SerializableReads
+	q.request.CountOnly = c.CountOnly
+	q.request.KeysOnly = c.KeysOnly
+	s.rpcMethod = pb.KV_Range_FullMethodName
+	s.request = &q.request
+	s.reply = &q.reply
 	return true
 }
 

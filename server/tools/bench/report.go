@@ -106,7 +106,8 @@ func (r *benchmarkRun) buildReport(name string, rec *latencyRecorder, totalKinds
 	}
 	first := 0
 	if totalKinds == 1 {
-		p.TotalStats.Name, first = rec.opKindNames[0], 1
+		p.TotalStats.Name = rec.opKindNames[0]
+		first = 1
 	}
 	for i := first; i < len(rec.opKindNames); i++ {
 		p.StatsByOpKind = append(p.StatsByOpKind, newOperationStats(rec.opKindNames[i], rec.totalHistogramByOpKind[i], seconds))

@@ -187,7 +187,8 @@ func (s *closedLoopScenario) close() {}
 func (s *closedLoopScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	l := s.run.newLatencyRecordingLoop(s.workload, rec)
 	l.runCustomOperation = s.runCustomOperation
-	if s.maxOperations > 0 && (l.maxOperations == 0 || l.maxOperations > s.maxOperations) {
+	loopAllowsMore := l.maxOperations == 0 || l.maxOperations > s.maxOperations
+	if s.maxOperations > 0 && loopAllowsMore {
 		l.maxOperations = s.maxOperations
 	}
 	return nil, s.run.runLoop(ctx, l, s.run.config.InFlightRequests)

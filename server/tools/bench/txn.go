@@ -61,7 +61,8 @@ func (w casWorkload) prepareCompareAndSwap(s *worker) {
 // prepareConditionalTxn prepares a transaction that runs op if the mod revision of the worker's key equals
 // revision, and otherwise reads the key.
 func (s *worker) prepareConditionalTxn(revision int64, op *pb.RequestOp) {
-	s.rpcMethod, s.reply = pb.KV_Txn_FullMethodName, &pb.TxnResponse{}
+	s.rpcMethod = pb.KV_Txn_FullMethodName
+	s.reply = &pb.TxnResponse{}
 	s.request = &pb.TxnRequest{
 		Compare: []*pb.Compare{{
 			Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, Key: s.keyBuf,
@@ -90,7 +91,9 @@ type mixedTxnWorkload struct{ run *benchmarkRun }
 
 func (m mixedTxnWorkload) prepareNextRequest(s *worker) bool {
 	m.run.pickKey(s)
-	s.rpcMethod, s.reply, s.opKind = pb.KV_Txn_FullMethodName, &pb.TxnResponse{}, opKindWrite
+	s.rpcMethod = pb.KV_Txn_FullMethodName
+	s.reply = &pb.TxnResponse{}
+	s.opKind = opKindWrite
 	op := &pb.RequestOp{
 		Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: s.keyBuf, Value: m.run.dataset.valueForNthWrite(s.keyIndex, 0)}},
 	}

@@ -161,7 +161,9 @@ func (w *watchStreamSet) waitForExpectedEvents(ctx context.Context, initialDelay
 	defer timeout.Stop()
 	for {
 		w.mu.Lock()
-		got, want, failure := w.receivedEventCount, w.expectedEventCount, w.failureErr
+		got := w.receivedEventCount
+		want := w.expectedEventCount
+		failure := w.failureErr
 		w.mu.Unlock()
 		switch {
 		case failure != nil:

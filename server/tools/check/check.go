@@ -93,7 +93,8 @@ type dataDirChecker struct {
 
 func newDataDirChecker(dataDir string) (*dataDirChecker, error) {
 	c := config.Default()
-	c.DataDir, c.Logger = path.Clean(dataDir), slog.New(slog.DiscardHandler)
+	c.DataDir = path.Clean(dataDir)
+	c.Logger = slog.New(slog.DiscardHandler)
 	scratch, err := createScratchDir(os.TempDir(), "/dev/shm")
 	if err != nil {
 		return nil, err
@@ -181,8 +182,12 @@ func (k *dataDirChecker) openStorage() (err error) {
 	if err := dir.RequireMemberMetadata(); err != nil {
 		return err
 	}
-	m, r := dir.Metadata(), k.report
-	r.StorageEngine, r.ClusterID, r.MemberID, r.MemberStartCount = m.StorageEngine, m.ClusterID, m.MemberID, m.StartCount
+	m := dir.Metadata()
+	r := k.report
+	r.StorageEngine = m.StorageEngine
+	r.ClusterID = m.ClusterID
+	r.MemberID = m.MemberID
+	r.MemberStartCount = m.StartCount
 	switch {
 	case m.StorageEngine != config.EngineMemory && m.StorageEngine != config.EngineRocksDB:
 		return exit.Errorf(exit.VersionTooOld,
@@ -275,7 +280,9 @@ func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err er
 	if err := raftgroup.CheckLog(log); err != nil {
 		return r, err
 	}
-	r.FirstIndex, r.LastIndex, r.CommitIndex = log.FirstIndex(), log.LastIndex(), log.HardState().GetCommit()
+	r.FirstIndex = log.FirstIndex()
+	r.LastIndex = log.LastIndex()
+	r.CommitIndex = log.HardState().GetCommit()
 	if r.LastTerm, err = log.Term(r.LastIndex); err != nil {
 		return r, fmt.Errorf("read the term of entry %d: %w", r.LastIndex, err)
 	}
@@ -293,7 +300,8 @@ func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err er
 // they are readable, and adds the results to the report. rev is the revision at which the default keyspace is
 // hashed.
 func (k *dataDirChecker) verifyFirstGroupKeyspaces(rev int64) (err error) {
-	m, r := k.storage.FirstGroupStateMachine(), k.report
+	m := k.storage.FirstGroupStateMachine()
+	r := k.report
 	r.MemberCount = len(m.Members())
 	_, self, err := k.storage.DataDir.Metadata().ParseClusterAndMemberID()
 	if err != nil {

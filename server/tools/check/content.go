@@ -75,9 +75,14 @@ func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err err
 // ReadKeyspaceContent reads all keys and uncompacted revisions of a keyspace, to verify that they are
 // readable, and returns a summary. rev is the revision to hash; 0 means the latest.
 func ReadKeyspaceContent(k *state.Keyspace, rev int64) (c Content, err error) {
-	kv, users := k.KV(), k.Auth()
-	c.Revision, c.CompactRevision, c.LeaseCount = kv.Rev(), kv.CompactRev(), k.Leases().Len()
-	c.AuthEnabled, c.UserCount, c.RoleCount = users.Enabled(), len(users.UserNames()), len(users.RoleNames())
+	kv := k.KV()
+	users := k.Auth()
+	c.Revision = kv.Rev()
+	c.CompactRevision = kv.CompactRev()
+	c.LeaseCount = k.Leases().Len()
+	c.AuthEnabled = users.Enabled()
+	c.UserCount = len(users.UserNames())
+	c.RoleCount = len(users.RoleNames())
 	if c.KeyCount, err = readAllKeyValues(kv); err != nil {
 		return c, fmt.Errorf("read the keys: %w", err)
 	}

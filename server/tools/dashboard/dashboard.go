@@ -143,6 +143,8 @@ func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
 	if err := pageTemplate.Execute(&text, view); err != nil {
 		return nil, err
 	}
-	d.lastPoll, d.cachedPage, d.cachedPageExpiresAt = now, text.Bytes(), time.Now().Add(minRefreshInterval)
+	d.lastPoll = now
+	d.cachedPage = text.Bytes()
+	d.cachedPageExpiresAt = time.Now().Add(minRefreshInterval)
 	return d.cachedPage, nil
 }

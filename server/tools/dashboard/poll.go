@@ -111,7 +111,10 @@ func (s *clusterPoller) updateClientEndpoints(v *pollResult) {
 	urls := slices.Clone(s.seedEndpoints)
 	for _, m := range s.lastKnownMembers {
 		for _, url := range m.ClientURLs {
-			if a := v.statusByMemberID[m.ID]; !slices.Contains(urls, url) && (a != nil && a.url == url || slices.Contains(known, url)) {
+			a := v.statusByMemberID[m.ID]
+			responded := a != nil && a.url == url
+			isUsable := responded || slices.Contains(known, url)
+			if !slices.Contains(urls, url) && isUsable {
 				urls = append(urls, url)
 			}
 		}
@@ -123,7 +126,8 @@ func (s *clusterPoller) updateClientEndpoints(v *pollResult) {
 
 // queryAllMembers queries all URLs concurrently and records the errors in failures.
 func (s *clusterPoller) queryAllMembers(ctx context.Context, urls []string, failures map[string]error) []*memberStatus {
-	statuses, errs := make([]*memberStatus, len(urls)), make([]error, len(urls))
+	statuses := make([]*memberStatus, len(urls))
+	errs := make([]error, len(urls))
 	var wg sync.WaitGroup
 	for i, url := range urls {
 		if s.urlScheme == "https" && strings.HasPrefix(url, "http://") { // Never send the auth token in plaintext.
@@ -198,7 +202,8 @@ func (s *clusterPoller) listKeyspaces(ctx context.Context, v *pollResult) {
 	keyspaces, err := metastorepb.NewKeyspacesClient(v.mostUpToDateStatus.conn).
 		List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 	v.recordListRequestError("keyspaces", err)
-	v.groups, v.keyspaces = groups.GetGroups(), keyspaces.GetKeyspaces()
+	v.groups = groups.GetGroups()
+	v.keyspaces = keyspaces.GetKeyspaces()
 }
 
 // mostUpToDateMember returns the member with the highest applied index, or nil if there is none.

@@ -46,7 +46,9 @@ func (s *topSampler) viewAndResample(source *memberStatus) *topview.View {
 			view := sampleTop(ctx, source.conn)
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.cancel, s.last, s.sampledAt = nil, view, time.Now()
+			s.cancel = nil
+			s.last = view
+			s.sampledAt = time.Now()
 		})
 	}
 	if time.Since(s.sampledAt) > maxTopSampleAge {

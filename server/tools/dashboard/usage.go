@@ -56,7 +56,8 @@ func (f *usageFetcher) viewAndRefresh(source *memberStatus) *usageView {
 			view := fetchUsage(ctx, source.conn)
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.cancel, f.last = nil, view
+			f.cancel = nil
+			f.last = view
 			f.refreshAt = start.Add(max(minUsageInterval, usageRestFactor*time.Since(start)))
 		})
 	}

@@ -215,12 +215,14 @@ func (w pageViewBuilder) buildMemberRows() (rows []memberRow) {
 		if a == nil {
 			row.Failure = w.describeFailure(m)
 		} else {
-			row.Use, row.Reads, row.Writes = newQuotaUsage(a.DbSizeInUse, a.DbSizeQuota), unknownValuePlaceholder, unknownValuePlaceholder
+			row.Use = newQuotaUsage(a.DbSizeInUse, a.DbSizeQuota)
+			row.Reads = unknownValuePlaceholder
+			row.Writes = unknownValuePlaceholder
 			row.Complaints = slices.DeleteFunc(slices.Clone(a.Errors), func(text string) bool { return parseAlarm(text) != nil })
 			row.Lag = humanize.Comma(int64(w.currentPoll.mostUpToDateStatus.RaftAppliedIndex - a.RaftAppliedIndex))
 			if prev := w.previousPoll.statusByMemberID[m.ID]; prev != nil && prev.metrics != nil && a.metrics != nil {
-				row.Reads, row.Writes = w.formatRate(a.metrics.readRPCCount, prev.metrics.readRPCCount),
-					w.formatRate(a.metrics.writeRPCCount, prev.metrics.writeRPCCount)
+				row.Reads = w.formatRate(a.metrics.readRPCCount, prev.metrics.readRPCCount)
+				row.Writes = w.formatRate(a.metrics.writeRPCCount, prev.metrics.writeRPCCount)
 			}
 		}
 		rows = append(rows, row)

@@ -44,7 +44,8 @@ func (d SRVDiscovery) discoverEndpoints(lg *zap.Logger) (endpoints []string, rec
 	for i, ep := range result.Endpoints {
 		for _, v := range valid {
 			if v == ep {
-				endpoints, records = append(endpoints, ep), append(records, result.SRVs[i])
+				endpoints = append(endpoints, ep)
+				records = append(records, result.SRVs[i])
 				break
 			}
 		}

@@ -93,7 +93,8 @@ func (p *GRPCProxy) Validate() error {
 	if v, _ := tlsutil.GetTLSVersion(string(tlsutil.TLSVersion13)); minVersion == v && len(p.ListenCipherSuites) > 0 {
 		return errors.New("--listen-cipher-suites cannot be used with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
 	}
-	p.ListenTLS.MinVersion, p.ListenTLS.MaxVersion = minVersion, maxVersion
+	p.ListenTLS.MinVersion = minVersion
+	p.ListenTLS.MaxVersion = maxVersion
 	if p.ListenTLS.CipherSuites, err = tlsutil.GetCipherSuites(p.ListenCipherSuites); err != nil {
 		return fmt.Errorf("--listen-cipher-suites: %w", err)
 	}
@@ -207,8 +208,10 @@ func (p *GRPCProxy) buildListenTLSInfo(lg *zap.Logger) (*transport.TLSInfo, erro
 		if err != nil {
 			return nil, fmt.Errorf("generate a self-signed certificate: %w", err)
 		}
-		selfSigned.CipherSuites, selfSigned.MinVersion, selfSigned.MaxVersion, selfSigned.CRLFile =
-			t.CipherSuites, t.MinVersion, t.MaxVersion, t.CRLFile
+		selfSigned.CipherSuites = t.CipherSuites
+		selfSigned.MinVersion = t.MinVersion
+		selfSigned.MaxVersion = t.MaxVersion
+		selfSigned.CRLFile = t.CRLFile
 		t = selfSigned
 	}
 	lg.Info("gRPC proxy server TLS", zap.String("tls-info", t.String()))

@@ -90,7 +90,8 @@ func (p *GRPCProxy) serverOptions(lg *zap.Logger, metrics *grpcprom.ServerMetric
 	unary := []grpc.UnaryServerInterceptor{metrics.UnaryServerInterceptor()}
 	stream := []grpc.StreamServerInterceptor{metrics.StreamServerInterceptor()}
 	if p.LogRequests {
-		log, events := newRequestLogger(lg), logging.WithLogOnEvents(logging.StartCall, logging.PayloadReceived,
+		log := newRequestLogger(lg)
+		events := logging.WithLogOnEvents(logging.StartCall, logging.PayloadReceived,
 			logging.PayloadSent, logging.FinishCall)
 		unary = append(unary, logging.UnaryServerInterceptor(log, events))
 		stream = append(stream, logging.StreamServerInterceptor(log, events))

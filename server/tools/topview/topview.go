@@ -51,7 +51,8 @@ func New(r *metastorepb.TopResponse) View {
 	}
 	// The keyspace is shown only if there is more than one.
 	qualify := func(row *metastorepb.TopRow, name string) string {
-		if len(r.Keyspaces) == 1 && r.Keyspaces[0].Keyspace != "" || row.Keyspace == "" {
+		isOnlyKeyspace := len(r.Keyspaces) == 1 && r.Keyspaces[0].Keyspace != ""
+		if isOnlyKeyspace || row.Keyspace == "" {
 			return name
 		}
 		return row.Keyspace + ": " + name
@@ -96,7 +97,8 @@ func prefixName(row *metastorepb.TopRow, all []*metastorepb.TopRow) string {
 	isBelow := func(o *metastorepb.TopRow) bool {
 		return o != row && o.Keyspace == row.Keyspace && strings.HasPrefix(o.Prefix, row.Prefix)
 	}
-	if row.Prefix == "" || strings.HasSuffix(row.Prefix, "/") && slices.ContainsFunc(all, isBelow) {
+	hasRowsBelow := strings.HasSuffix(row.Prefix, "/") && slices.ContainsFunc(all, isBelow)
+	if row.Prefix == "" || hasRowsBelow {
 		return strings.TrimPrefix(row.Prefix+" (other)", " ")
 	}
 	return row.Prefix

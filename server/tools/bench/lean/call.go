@@ -24,8 +24,10 @@ type UnaryCall struct {
 
 // StartCall sends the call's request. If it returns an error, nothing was started and OnDone will not be called.
 func (c *Conn) StartCall(call *UnaryCall) error {
-	call.conn, call.responseBody = c, call.responseBody[:0]
-	call.http2Stream.method, call.http2Stream.handler = call.Method, call
+	call.conn = c
+	call.responseBody = call.responseBody[:0]
+	call.http2Stream.method = call.Method
+	call.http2Stream.handler = call
 	return c.startStream(&call.http2Stream, call.Request, true)
 }
 

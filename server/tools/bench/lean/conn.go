@@ -191,7 +191,9 @@ func (c *Conn) closeWithError(err error) {
 	for _, x := range c.openStreamByID {
 		ended = append(ended, x)
 	}
-	c.streamsAwaitingOpen, c.streamsAwaitingWindow, c.openStreamByID = nil, nil, map[uint32]*http2Stream{}
+	c.streamsAwaitingOpen = nil
+	c.streamsAwaitingWindow = nil
+	c.openStreamByID = map[uint32]*http2Stream{}
 	c.mu.Unlock()
 	_ = c.netConn.Close()
 	for _, x := range ended {

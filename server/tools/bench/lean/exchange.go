@@ -98,8 +98,11 @@ func (c *Conn) openStream(x *http2Stream) error {
 	if c.nextStreamID > maxStreamID {
 		return errStreamIDsExhausted
 	}
-	x.id, x.sendWindowBytes, x.sentEndStream, x.bytesSinceWindowUpdate, x.responseStatus =
-		c.nextStreamID, c.peerSettings.initialWindowBytes, false, 0, responseStatus{}
+	x.id = c.nextStreamID
+	x.sendWindowBytes = c.peerSettings.initialWindowBytes
+	x.sentEndStream = false
+	x.bytesSinceWindowUpdate = 0
+	x.responseStatus = responseStatus{}
 	c.nextStreamID += 2
 	c.openStreamByID[x.id] = x
 	block := c.headerCache.headerBlockFor(x.method)
@@ -157,7 +160,8 @@ func (c *Conn) sendUnsentData(x *http2Stream) bool {
 		}
 		var flags http2.Flags
 		if last && x.sendClosed {
-			flags, x.sentEndStream = http2.FlagDataEndStream, true
+			flags = http2.FlagDataEndStream
+			x.sentEndStream = true
 		}
 		c.writeBuf = append(appendFrameHeader(c.writeBuf, n, http2.FrameData, flags, x.id), x.unsentData[:n]...)
 		x.unsentData = x.unsentData[n:]

@@ -37,7 +37,8 @@ func (h *requestHeaderCache) init(authority, authToken string, secure bool) {
 }
 
 func (h *requestHeaderCache) reset() {
-	h.encodedMethods, h.headerBlockByMethod = map[string]bool{}, map[string][]byte{}
+	h.encodedMethods = map[string]bool{}
+	h.headerBlockByMethod = map[string][]byte{}
 }
 
 // resizeDynamicTable applies the server's limit on the size of the HPACK dynamic table, and clears the cache.

@@ -85,7 +85,9 @@ func (r *connReader) handleFrame(f http2.Frame) error {
 	case *http2.DataFrame:
 		return r.handleData(f)
 	case *http2.HeadersFrame:
-		r.decodedStatus, r.headerBlockBytes, r.headerEndsStream = responseStatus{}, 0, f.StreamEnded()
+		r.decodedStatus = responseStatus{}
+		r.headerBlockBytes = 0
+		r.headerEndsStream = f.StreamEnded()
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.ContinuationFrame:
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
@@ -127,7 +129,8 @@ func (r *connReader) resumeBlockedStreams() {
 }
 
 func (r *connReader) handleData(f *http2.DataFrame) error {
-	c, n := r.conn, int(f.Length)
+	c := r.conn
+	n := int(f.Length)
 	if r.bytesSinceWindowUpdate += n; r.bytesSinceWindowUpdate >= c.opts.ConnRecvWindowBytes/2 {
 		c.sendWindowUpdate(0, &r.bytesSinceWindowUpdate)
 	}
@@ -172,7 +175,8 @@ func (r *connReader) handleHeaderFragment(id uint32, fragment []byte, last bool)
 		x.responseStatus.httpStatus = r.decodedStatus.httpStatus
 	}
 	if r.decodedStatus.grpcStatus != "" {
-		x.responseStatus.grpcStatus, x.responseStatus.grpcMessage = r.decodedStatus.grpcStatus, r.decodedStatus.grpcMessage
+		x.responseStatus.grpcStatus = r.decodedStatus.grpcStatus
+		x.responseStatus.grpcMessage = r.decodedStatus.grpcMessage
 	}
 	if r.headerEndsStream {
 		r.handleEndStream(x)

@@ -32,7 +32,8 @@ type Stream struct {
 // NewStream creates a stream, which the first Send opens.
 func (c *Conn) NewStream(method string) *Stream {
 	s := &Stream{conn: c, stateChangedCh: make(chan struct{}, 1)}
-	s.http2Stream.method, s.http2Stream.handler = method, s
+	s.http2Stream.method = method
+	s.http2Stream.handler = s
 	return s
 }
 
@@ -103,7 +104,9 @@ func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 		s.releaseRecvWindow(s.consumedBytes)
 		err = decodeMessage(rest[messagePrefixBytes:messagePrefixBytes+n], m)
 		if s.consumedBytes == len(s.recvBuf) {
-			s.recvBuf, s.consumedBytes, s.flowControlReleasedBytes = s.recvBuf[:0], 0, 0
+			s.recvBuf = s.recvBuf[:0]
+			s.consumedBytes = 0
+			s.flowControlReleasedBytes = 0
 		}
 		return true, err
 	}
@@ -152,7 +155,8 @@ func (s *Stream) onFinished(err error) {
 	}
 	s.conn.mu.Lock()
 	if !s.finished {
-		s.finished, s.finalErr = true, err
+		s.finished = true
+		s.finalErr = err
 	}
 	s.conn.mu.Unlock()
 	s.signalStateChanged()
