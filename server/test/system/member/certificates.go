@@ -50,15 +50,18 @@ func WriteCerts(t *testing.T, names ...string) (dir string) {
 			IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: []string{"localhost", "*.stores.test"},
 		}
 	}
-	caKey, ca := newKey(), template(1, "authority")
-	ca.IsCA, ca.BasicConstraintsValid = true, true
+	caKey := newKey()
+	ca := template(1, "authority")
+	ca.IsCA = true
+	ca.BasicConstraintsValid = true
 	der, err := x509.CreateCertificate(rand.Reader, ca, ca, caKey.Public(), caKey)
 	if err != nil {
 		t.Fatal(err)
 	}
 	write("ca.pem", "CERTIFICATE", der)
 	for i, name := range names {
-		key, c := newKey(), template(int64(i)+2, name)
+		key := newKey()
+		c := template(int64(i)+2, name)
 		if name == ServerOnlyCertName {
 			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 		}

@@ -127,7 +127,8 @@ func (m *Member) StartWithArgs(args []string) {
 	}
 	m.cmd.Dir = m.WorkDir
 	m.cmd.Env = append(m.cmd.Env, m.Env...)
-	m.cmd.Stdout, m.cmd.Stderr = m.Output, m.Output
+	m.cmd.Stdout = m.Output
+	m.cmd.Stderr = m.Output
 	if err := m.cmd.Start(); err != nil {
 		m.T.Fatal(err)
 	}

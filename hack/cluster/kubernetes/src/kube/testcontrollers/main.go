@@ -56,8 +56,7 @@ func newControllers() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			config.QPS = qps
-			config.Burst = burst
+			config.QPS, config.Burst = qps, burst
 			return run(command.Context(), config)
 		},
 	}
@@ -83,10 +82,8 @@ func run(ctx context.Context, config *rest.Config) error {
 	if err != nil {
 		return err
 	}
-	all := informers.NewSharedInformerFactory(client, 0)
-	objects := metadatainformer.NewSharedInformerFactory(meta, 0)
-	core := all.Core().V1()
-	apps := all.Apps().V1()
+	all, objects := informers.NewSharedInformerFactory(client, 0), metadatainformer.NewSharedInformerFactory(meta, 0)
+	core, apps := all.Core().V1(), all.Apps().V1()
 
 	claims, err := pvcprotection.NewPVCProtectionController(klog.FromContext(ctx), core.PersistentVolumeClaims(), core.Pods(), client)
 	if err != nil {
