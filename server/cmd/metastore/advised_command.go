@@ -23,6 +23,9 @@ func connectionArgs(cmd *cobra.Command) string {
 		}
 		value := flagText(f)
 		if name == "user" {
+			if isUserFromEnvironment(value) {
+				continue
+			}
 			value, _, prompt = strings.Cut(value, ":")
 		}
 		args.WriteString(" --" + name + "=" + shell.Quote(value))

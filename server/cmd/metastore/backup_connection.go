@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -12,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/cmd/metastore/cliflag"
 )
 
@@ -42,23 +39,19 @@ func (f *backupFlags) resolveConnection(cmd *cobra.Command) error {
 	c := &f.connectionFlags
 	// A backup accepts a member without a leader if it is the only endpoint, which has to be the user's choice.
 	c.requireEndpoints = true
-	// In a pod, connect to the members directly: they are inside the Kubernetes cluster, and a proxy is meant
-	// for outside traffic, such as to the object store. Outside Kubernetes, the proxy may be the only route
-	// to the members.
-	c.ignoreProxy = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
-	err := c.resolve(cmd)
-	if errors.Is(err, context.DeadlineExceeded) {
-		return &failure.Error{Reason: failure.Unreachable, Err: err}
-	}
-	if err != nil {
+	c.allowColonInUserFlag = true
+	if err := c.resolve(cmd); err != nil {
 		return err
 	}
 	f.connection = backup.ClusterConnection{
-		Endpoints:   c.endpointURLs(),
-		TLS:         c.tls,
-		User:        c.username,
-		Password:    c.password,
-		IgnoreProxy: c.ignoreProxy,
+		Endpoints: c.endpointURLs(),
+		TLS:       c.tls,
+		User:      c.username,
+		Password:  c.password,
+		// In a pod, connect to the members directly: they are inside the Kubernetes cluster, and a proxy is meant
+		// for outside traffic, such as to the object store. Outside Kubernetes, the proxy may be the only route
+		// to the members.
+		IgnoreProxy: os.Getenv("KUBERNETES_SERVICE_HOST") != "",
 	}
 	return nil
 }

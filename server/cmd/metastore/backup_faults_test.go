@@ -355,7 +355,7 @@ func TestBackupFlags(t *testing.T) {
 		{"unknown flag: --too", []string{"take", "b", "--too", "x"}},
 		{"metastore backup list --from DESTINATION", []string{"list", t.TempDir()}},
 		{"metastore backup take --help", []string{"take", "b", "--too", "x"}},
-		{"--write-out=xml", []string{"list", "--from", t.TempDir(), "-w", "xml"}},
+		{`"xml" for "-w, --write-out" flag: expected simple or json`, []string{"list", "--from", t.TempDir(), "-w", "xml"}},
 		{"--once is required", []string{"undo", "--data-dir", m.Dir}},
 		{"--once is required", []string{"finish", "--data-dir", m.Dir}},
 		{"--data-dir is required", []string{"undo", "--once", "w"}},

@@ -39,8 +39,8 @@ type connectionFlags struct {
 
 	// requireEndpoints keeps the command from defaulting to the local member.
 	requireEndpoints bool
-	// ignoreProxy makes connections ignore HTTPS_PROXY.
-	ignoreProxy bool
+	// allowColonInUserFlag treats --user like METASTORE_USER, which released invocations of backup rely on.
+	allowColonInUserFlag bool
 
 	// resolve sets the following fields.
 	resolved           bool
@@ -77,13 +77,13 @@ func (c *connectionFlags) resolve(cmd *cobra.Command) error {
 	if err := applyConnectionEnvironment(cmd.Flags(), connectionFlagNames); err != nil {
 		return err
 	}
-	warnAboutEtcdctlEnvironment(cmd)
 	if len(c.endpoints) == 0 {
 		if err := c.useLocalMember(); err != nil {
 			return err
 		}
 	}
-	return c.resolveCredentials(cmd)
+	warnAboutEtcdctlEnvironment(cmd)
+	return c.resolveCredentials(cmd.InOrStdin())
 }
 
 func (c *connectionFlags) useLocalMember() error {
@@ -132,9 +132,6 @@ func (c *connectionFlags) clientConfig() (config clientv3.Config, err error) {
 		DialTimeout: cmp.Or(c.commandTimeout, defaultCommandTimeout),
 		DialOptions: []grpc.DialOption{metastorepb.WithLargeResponses(), grpc.WithUserAgent(metastorepb.AdminUserAgent)},
 		Logger:      zap.NewNop(),
-	}
-	if c.ignoreProxy {
-		config.DialOptions = append(config.DialOptions, grpc.WithNoProxy())
 	}
 	if c.usesTLS() {
 		if config.TLS, err = c.tls.ClientConfig(); err != nil {

@@ -49,8 +49,8 @@ func warnAboutEtcdctlEnvironment(cmd *cobra.Command) {
 		}
 	}
 	if len(ignored) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: ignoring %s, which only metastore ctl reads; use flags or %s.\n",
-			strings.Join(ignored, ", "), strings.Join(replacements, ", "))
+		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: ignoring %s, which only metastore ctl reads (set %s instead); connecting to %s.\n",
+			strings.Join(ignored, ", "), strings.Join(replacements, ", "), flagText(cmd.Flag("endpoints")))
 	}
 }
 

@@ -37,23 +37,25 @@ func TestConnectionFromEnvironment(t *testing.T) {
 	commands := []string{"ctl get k", "keyspace list", "backup take b --to=.", "bench put --count=5", "bench put --count=5 --client=grpc"}
 	for _, c := range []struct {
 		variables, flags, stdin string
-		exceptCtl               bool
 	}{
 		{variables: "METASTORE_USER=root:a:b"},
 		{variables: "METASTORE_USER=root METASTORE_PASSWORD=a:b"},
 		{variables: "METASTORE_USER=root METASTORE_PASSWORD=stale", flags: "--password-stdin", stdin: "a:b\n"},
-		{variables: "METASTORE_USER=other METASTORE_PASSWORD=stale", flags: "--user=root:a:b"},
-		{variables: "METASTORE_PASSWORD=top", flags: "--user=system:backup", exceptCtl: true},
+		{variables: "METASTORE_USER=other", flags: "--user=root:a:b"},
+		{variables: "METASTORE_USER=system:backup METASTORE_PASSWORD=top"},
 		{variables: "METASTORE_ENDPOINTS=127.0.0.1:0", flags: "--user=root:a:b --endpoints=" + m.ClientURL()},
 	} {
 		for _, command := range commands {
-			if !c.exceptCtl || !strings.HasPrefix(command, "ctl") {
-				runCommandLine(t, t.TempDir(), c.stdin, strings.Join([]string{endpoints, c.variables, "metastore", command, c.flags}, " "))
-			}
+			runCommandLine(t, t.TempDir(), c.stdin, strings.Join([]string{endpoints, c.variables, "metastore", command, c.flags}, " "))
 		}
 	}
-	runCommandLine(t, "", "", "METASTORE_ENDPOINTS=127.0.0.1:0 METASTORE_USER=other ETCDCTL_USER=root:a:b ETCDCTL_ENDPOINTS="+
+	runCommandLine(t, "", "", "METASTORE_ENDPOINTS=127.0.0.1:0 METASTORE_CACERT=missing ETCDCTL_USER=root:a:b ETCDCTL_ENDPOINTS="+
 		m.ClientAddr+" metastore ctl endpoint status")
+
+	// These invocations worked before the commands shared their variables.
+	for _, command := range []string{"backup take b --to=. --user=system:backup", "keyspace list --user=root:a:b", "ctl get k --user=root"} {
+		runCommandLine(t, t.TempDir(), "a:b\n", endpoints+" METASTORE_PASSWORD=top metastore "+command)
+	}
 }
 
 func TestPasswordVariableIsNotTrimmed(t *testing.T) {

@@ -57,13 +57,13 @@ func newEtcdctlRootCommand(local localMemberConnection) *cobra.Command {
 		Annotations:       map[string]string{cobra.CommandDisplayNameAnnotation: "metastore ctl"},
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if err := applyCtlConnection(cmd); err != nil {
+			if err := applyCtlEnvironment(cmd); err != nil {
 				return err
 			}
 			if local.clientCertWarning != "" && !cmd.Flags().Changed("cert") && os.Getenv("ETCDCTL_CERT") == "" {
 				fmt.Fprintln(os.Stderr, "metastore ctl: "+local.clientCertWarning)
 			}
-			return nil
+			return applyPasswordStdin(cmd)
 		},
 	}
 	registerEtcdctlFlags(root.PersistentFlags(), local)
@@ -109,9 +109,19 @@ func newCtlSnapshotCommand() *cobra.Command {
 	return cmd
 }
 
-// applyCtlConnection translates the METASTORE_* variables and --password-stdin to the flags that etcdctl's commands
-// understand.
-func applyCtlConnection(cmd *cobra.Command) error {
+// applyCtlEnvironment translates the METASTORE_* variables to etcdctl's flags. If ETCDCTL_ENDPOINTS names another
+// cluster, none of them applies, so that this cluster's credentials are not sent there.
+func applyCtlEnvironment(cmd *cobra.Command) error {
+	if standsInForEtcd() {
+		return nil
+	}
+	own := os.Getenv(connectionEnvVar("endpoints"))
+	if other := os.Getenv(etcdctlEnvVar("endpoints")); other != "" && other != own {
+		if own != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: ignoring METASTORE_*, because ETCDCTL_ENDPOINTS is set; connecting to %s.\n", other)
+		}
+		return nil
+	}
 	fs := cmd.Root().PersistentFlags()
 	isSet := func(flag string) bool { return fs.Changed(flag) || os.Getenv(etcdctlEnvVar(flag)) != "" }
 	unset := slices.DeleteFunc(slices.Clone(connectionFlagNames), func(flag string) bool {
@@ -121,19 +131,24 @@ func applyCtlConnection(cmd *cobra.Command) error {
 	if err := applyConnectionEnvironment(fs, unset); err != nil {
 		return err
 	}
-	user := cmp.Or(fs.Lookup("user").Value.String(), os.Getenv(etcdctlEnvVar("user")))
-	if fs.Lookup(passwordStdinFlag).Value.String() == "true" {
-		password, err := readPassword(cmd.InOrStdin(), user)
-		if err != nil {
-			return err
-		}
-		return fs.Set("password", password)
-	}
-	lacksPassword := user != "" && !strings.Contains(user, ":") && !isSet("password")
-	if password := os.Getenv(connectionEnvVar("password")); lacksPassword && password != "" {
-		return fs.Set("password", password)
+	// For any other user, etcdctl prompts.
+	if isUserFromEnvironment(fs.Lookup("user").Value.String()) && !isSet("password") {
+		return fs.Set("password", os.Getenv(connectionEnvVar("password")))
 	}
 	return nil
+}
+
+// applyPasswordStdin translates --password-stdin to --password, which etcdctl's commands understand.
+func applyPasswordStdin(cmd *cobra.Command) error {
+	fs := cmd.Root().PersistentFlags()
+	if fs.Lookup(passwordStdinFlag).Value.String() != "true" {
+		return nil
+	}
+	password, err := readPassword(cmd.InOrStdin(), cmp.Or(fs.Lookup("user").Value.String(), os.Getenv("ETCDCTL_USER")))
+	if err != nil {
+		return err
+	}
+	return fs.Set("password", password)
 }
 
 // registerEtcdctlFlags registers etcdctl's global flags, with etcdctl's help texts. The commands look these

@@ -128,7 +128,7 @@ func TestCtlHasAllOfEtcdctl(t *testing.T) {
 		}
 		return strings.ReplaceAll(string(out), "etcdctl ", "metastore ctl ")
 	}
-	own := regexp.MustCompile(`(?m)^ +--password-stdin\b.*\n`) // --password-stdin is the only flag that etcdctl lacks
+	own := regexp.MustCompile(`(?m)^ +--(password-stdin|json)\b.*\n`) // these are the only flags that etcdctl lacks
 	if got, want := own.ReplaceAllString(run(asServer, "ctl", "options"), ""), run(asEtcdctl, "options"); got != want {
 		t.Errorf("the global flags are\n%s\nwant\n%s", got, want)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -37,6 +38,7 @@ func addCommandGroup(root *cobra.Command, title string, commands ...*cobra.Comma
 // applyConventions gives cmd and all commands below it their examples, the layout of the help text and units for sizes.
 func applyConventions(cmd *cobra.Command) {
 	cmd.SetUsageFunc(printCommandUsage)
+	cmd.Long = cmp.Or(cmd.Long, cliflag.Wrap("", strings.Fields(cmd.Short)))
 	cmd.Flags().SortFlags = false
 	cmd.PersistentFlags().SortFlags = false
 	cliflag.AcceptSizeUnits(cmd.Flags())
@@ -65,7 +67,8 @@ func printCommandUsage(cmd *cobra.Command) error {
 		heading := "\n" + group.Title + ":\n"
 		for _, sub := range cmd.Commands() {
 			if sub.GroupID == group.ID && sub.IsAvailableCommand() {
-				fmt.Fprintf(&text, "%s  %-*s %s\n", heading, sub.NamePadding(), sub.Name(), sub.Short)
+				name := fmt.Sprintf("  %-*s ", sub.NamePadding(), sub.Name())
+				text.WriteString(heading + cliflag.Wrap(name, strings.Fields(sub.Short)))
 				heading = ""
 			}
 		}

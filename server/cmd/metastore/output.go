@@ -36,10 +36,14 @@ func registerWriteOutFlag(fs *pflag.FlagSet) {
 // registerJSONFlag defines --json. fs must also have --write-out.
 func registerJSONFlag(fs *pflag.FlagSet) {
 	fs.BoolFunc(jsonFlag, "Same as --write-out=json.", func(text string) error {
-		if enabled, err := strconv.ParseBool(text); !enabled {
+		enabled, err := strconv.ParseBool(text)
+		switch {
+		case err != nil:
 			return err
+		case enabled:
+			return fs.Set(writeOutFlag, formatJSON)
 		}
-		return fs.Set(writeOutFlag, formatJSON)
+		return fs.Set(writeOutFlag, formatSimple)
 	})
 }
 

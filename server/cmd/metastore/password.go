@@ -2,16 +2,12 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
 
-	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/term"
 )
 
@@ -21,49 +17,29 @@ const (
 	maxPasswordBytes   = 4096
 )
 
-// resolveCredentials sets c.username and c.password. The password comes from standard input, from --user or
-// from the environment, in that order.
-func (c *connectionFlags) resolveCredentials(cmd *cobra.Command) (err error) {
+// resolveCredentials sets c.username and c.password. The password comes from standard input, from --user or from the
+// environment, in that order. If both variables are in use, the name may contain a colon, as in system:backup.
+func (c *connectionFlags) resolveCredentials(in io.Reader) (err error) {
 	c.username = c.user
 	if c.readPasswordFromStdin {
-		c.password, err = readPassword(cmd.InOrStdin(), c.user)
+		c.password, err = readPassword(in, c.user)
 		return err
 	}
 	// The variable is not trimmed: the operator sets the root password to the exact bytes of a Secret.
 	c.password = os.Getenv(connectionEnvVar("password"))
-	name, inlinePassword, hasColon := strings.Cut(c.user, ":")
-	if !hasColon {
+	allowsColon := c.allowColonInUserFlag || isUserFromEnvironment(c.user)
+	if allowsColon && c.password != "" {
 		return nil
 	}
-	if c.password != "" {
-		// Only the cluster can tell NAME:PASSWORD from a name such as system:backup. NAME:PASSWORD is tried first,
-		// because members log the name of a failed login.
-		err := c.tryLogin(cmd.Context(), name, inlinePassword)
-		if errors.Is(err, rpctypes.ErrAuthFailed) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("authenticate at %s: %w", strings.Join(c.endpoints, ","), err)
-		}
+	if name, password, found := strings.Cut(c.user, ":"); found {
+		c.username = name
+		c.password = password
 	}
-	c.username = name
-	c.password = inlinePassword
 	return nil
 }
 
-func (c *connectionFlags) tryLogin(ctx context.Context, name, password string) error {
-	config, err := c.clientConfig()
-	if err != nil {
-		return err
-	}
-	config.Context = ctx
-	config.Username = name
-	config.Password = password
-	client, err := clientv3.New(config)
-	if err != nil {
-		return err
-	}
-	return client.Close()
+func isUserFromEnvironment(user string) bool {
+	return user != "" && user == os.Getenv(connectionEnvVar("user"))
 }
 
 // readPassword implements --password-stdin. It stops reading at a NUL byte, so that the command can consume

@@ -57,20 +57,27 @@ func Usage(fs *pflag.FlagSet, qualifier string) string {
 }
 
 func listNames(fs *pflag.FlagSet) string {
-	var text strings.Builder
-	line := " "
+	var names []string
 	fs.VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
+		if !f.Hidden {
+			names = append(names, "--"+f.Name)
 		}
-		name := " --" + f.Name
-		if len(line)+len(name) > HelpColumns {
-			text.WriteString(line + "\n")
-			line = " "
-		}
-		line += name
 	})
-	return text.String() + line + "\n"
+	return Wrap("  ", names)
+}
+
+// Wrap returns label followed by words, on lines that fit the help text and are indented to the first word.
+func Wrap(label string, words []string) string {
+	var text strings.Builder
+	line := label
+	for _, word := range words {
+		if len(line)+len(word) > HelpColumns {
+			text.WriteString(strings.TrimRight(line, " ") + "\n")
+			line = strings.Repeat(" ", len(label))
+		}
+		line += word + " "
+	}
+	return text.String() + strings.TrimRight(line, " ") + "\n"
 }
 
 func newUnsortedFlagSet() *pflag.FlagSet {
