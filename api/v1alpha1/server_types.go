@@ -31,7 +31,7 @@ type ServerSpec struct {
 	QuotaBackendBytes *resource.Quantity `json:"quotaBackendBytes,omitempty"`
 
 	// QuotaProtection keeps the store writable near a quota: members refuse new keys and growth only under the
-	// prefix that is growing, compact history early, and disarm NOSPACE themselves. It is also the default for
+	// largest prefixes, compact history early, and disarm NOSPACE themselves. It is also the default for
 	// keyspaces. Servers up to 0.3.0 ignore it. A change causes a rolling restart.
 	//
 	// +optional

@@ -45,7 +45,7 @@ func runAway(t *testing.T, c *clientv3.Client, prefix string, bytes int) {
 		key := fmt.Sprintf("%sns%d/%d", prefix, i%10, i)
 		_, err := c.Txn(t.Context()).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).
 			Then(clientv3.OpPut(key, incompressible(bytes))).Commit()
-		if strings.Contains(fmt.Sprint(err), fmt.Sprintf("the prefix %q has grown", prefix)) {
+		if strings.Contains(fmt.Sprint(err), fmt.Sprintf("the prefix %q has reached its limit", prefix)) {
 			return
 		} else if err != nil {
 			t.Fatalf("key %d: %v", i, err)
@@ -64,13 +64,13 @@ func awaitPut(t *testing.T, c *clientv3.Client, key string) {
 	}
 }
 
-func TestProtectionRefusesOnlyTheGrowingPrefix(t *testing.T) {
+func TestProtectionRefusesOnlyTheLargestResource(t *testing.T) {
 	t.Parallel()
 	for _, engine := range builtEngines() {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			c, ctx := clientFor(t, startProtected(t, engine), "127.0.0.1"), t.Context()
-			for i := range 50 { // the largest prefix is innocent
+			for i := range 20 {
 				if err := putRandom(ctx, c, fmt.Sprint("/registry/pods/", i), protectedQuotaBytes/100); err != nil {
 					t.Fatal(err)
 				}
@@ -82,6 +82,10 @@ func TestProtectionRefusesOnlyTheGrowingPrefix(t *testing.T) {
 			}
 			if err := putRandom(ctx, c, prefix+"ns1/1", 2*size); !strings.Contains(fmt.Sprint(err), "grow by more than 1024 bytes") {
 				t.Errorf("a large update returned %v", err)
+			}
+			report, err := metastorepb.NewUsageClient(c.ActiveConnection()).Get(ctx, &metastorepb.UsageRequest{})
+			if a := report.GetAllowances(); len(a) != 2 || a[0].Prefix != prefix || a[0].GrowthBytes != 0 || a[1].GrowthBytes == 0 {
+				t.Errorf("the allowances are %v, %v", a, err)
 			}
 			if _, err := c.Delete(ctx, prefix, clientv3.WithPrefix()); err != nil {
 				t.Fatal(err)
@@ -147,9 +151,9 @@ func TestProtectionRestrictsOnlyTheResponsibleKeyspace(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"small", "unlimited"} {
-		runAway(t, clientFor(t, n, name+"."+keyspaceDomain), "/jobs/", 4<<10)
+		runAway(t, clientFor(t, n, name+"."+keyspaceDomain), "/app/jobs/", 4<<10)
 		for _, other := range []*clientv3.Client{admin, clientFor(t, n, "calm."+keyspaceDomain)} {
-			if err := putRandom(t.Context(), other, "/jobs/ns0/"+name, 100); err != nil {
+			if err := putRandom(t.Context(), other, "/app/jobs/ns0/"+name, 100); err != nil {
 				t.Errorf("after %s: %v", name, err)
 			}
 		}
@@ -168,13 +172,31 @@ func TestProtectionDisarmsNoSpaceAndHidesKeysFromOthers(t *testing.T) {
 		}
 		awaitPut(t, c, "k")
 	}
-	runAway(t, c, "/jobs/", 16<<10)
+	runAway(t, c, "/app/jobs/", 16<<10)
 	_, addErr := c.UserAdd(ctx, "root", "top")
 	_, grantErr := c.UserGrantRole(ctx, "root", "root")
 	if _, err := c.AuthEnable(ctx); errors.Join(addErr, grantErr, err) != nil {
 		t.Fatal(addErr, grantErr, err)
 	}
-	if err := putRandom(ctx, c, "/jobs/ns0/new", 10); !errors.Is(err, rpctypes.ErrUserEmpty) {
+	if err := putRandom(ctx, c, "/app/jobs/ns0/new", 10); !errors.Is(err, rpctypes.ErrUserEmpty) {
 		t.Errorf("an anonymous put returned %v", err)
 	}
+}
+
+// Nothing restricts thousands of tiny resources that are in no crowded prefix.
+func TestProtectionRaisesTheAlarmIfAllWritesFail(t *testing.T) {
+	t.Parallel()
+	n := startProtected(t, config.EngineMemory)
+	c := clientFor(t, n, "127.0.0.1")
+	var err error
+	for i := 0; err == nil; i++ {
+		err = putRandom(t.Context(), c, fmt.Sprintf("/%d/%d/k", i%100, i/100), 3<<10)
+	}
+	if alarms := n.firstGroupDriver.Keyspace().Alarms(); !errors.Is(err, rpctypes.ErrNoSpace) || len(alarms) != 1 {
+		t.Fatalf("got %v and the alarms %v", err, alarms)
+	}
+	if _, err := c.Delete(t.Context(), "/1", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	awaitPut(t, c, "k")
 }

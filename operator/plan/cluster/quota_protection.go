@@ -15,7 +15,7 @@ type QuotaUsage struct {
 }
 
 // IsAboutToRestrict reports whether live data takes 75% of a member's protected quota. Quota protection restricts a
-// prefix from 80% until the data is below 75% again, so NOSPACE never signals that such a quota is too small.
+// prefix from 80%, so NOSPACE never signals that such a quota is too small.
 func (q QuotaUsage) IsAboutToRestrict(m Member) bool {
 	return q.IsProtected && m.Responsive && m.QuotaBytes > 0 && min(q.LiveBytes, m.DBSizeInUseBytes) >= m.QuotaBytes-m.QuotaBytes/4
 }

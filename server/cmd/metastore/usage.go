@@ -91,6 +91,7 @@ func printUsage(out io.Writer, r *metastorepb.UsageResponse) error {
 		printPrefix(p, p.Label())
 	}
 	printPrefix(r.Total, "total")
+	printAllowances(w, r.Allowances)
 	printKeyUsage(w, "LARGEST KEYS", r.LargestKeys)
 	printKeyUsage(w, "MOST REWRITTEN KEYS", r.MostRewrittenKeys)
 	if len(r.Keyspaces) > 0 {
@@ -126,6 +127,16 @@ func describeQuotaUse(r *metastorepb.UsageResponse) string {
 		text += ", quota protection enabled"
 	}
 	return text
+}
+
+func printAllowances(w io.Writer, all []*metastorepb.PrefixAllowance) {
+	if len(all) > 0 {
+		fmt.Fprintln(w, "\nLIVE\tMAY GROW BY\t  QUOTA PROTECTION")
+	}
+	for _, a := range all {
+		row := metastorepb.PrefixUsage{Prefix: a.Prefix, Remainder: a.Remainder}
+		fmt.Fprintf(w, "%s\t%s\t  %s\n", formatSize(a.LiveBytes), formatSize(a.GrowthBytes), row.Label())
+	}
 }
 
 func printKeyUsage(w io.Writer, title string, keys []*metastorepb.KeyUsage) {

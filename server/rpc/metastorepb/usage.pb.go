@@ -105,7 +105,9 @@ type UsageResponse struct {
 	// gets them, in the default keyspace of a cluster with tenants, and without a prefix in the request.
 	Keyspaces []*KeyspaceUsage `protobuf:"bytes,12,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	// Set while the NOSPACE alarm is active.
-	NoSpace       bool `protobuf:"varint,13,opt,name=no_space,json=noSpace,proto3" json:"no_space,omitempty"`
+	NoSpace bool `protobuf:"varint,13,opt,name=no_space,json=noSpace,proto3" json:"no_space,omitempty"`
+	// How much quota protection lets the largest resources grow, largest first. Empty if partial is set.
+	Allowances    []*PrefixAllowance `protobuf:"bytes,14,rep,name=allowances,proto3" json:"allowances,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,6 +233,84 @@ func (x *UsageResponse) GetNoSpace() bool {
 	return false
 }
 
+func (x *UsageResponse) GetAllowances() []*PrefixAllowance {
+	if x != nil {
+		return x.Allowances
+	}
+	return nil
+}
+
+// Sizes are those of the uncompressed rows.
+type PrefixAllowance struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prefix string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Set if the row excludes the resources under longer prefixes.
+	Remainder bool  `protobuf:"varint,2,opt,name=remainder,proto3" json:"remainder,omitempty"`
+	LiveBytes int64 `protobuf:"varint,3,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	// An estimate of how much the prefix may grow if nothing else does. 0 if it is restricted.
+	GrowthBytes   int64 `protobuf:"varint,4,opt,name=growth_bytes,json=growthBytes,proto3" json:"growth_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrefixAllowance) Reset() {
+	*x = PrefixAllowance{}
+	mi := &file_metastorepb_usage_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrefixAllowance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrefixAllowance) ProtoMessage() {}
+
+func (x *PrefixAllowance) ProtoReflect() protoreflect.Message {
+	mi := &file_metastorepb_usage_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrefixAllowance.ProtoReflect.Descriptor instead.
+func (*PrefixAllowance) Descriptor() ([]byte, []int) {
+	return file_metastorepb_usage_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PrefixAllowance) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *PrefixAllowance) GetRemainder() bool {
+	if x != nil {
+		return x.Remainder
+	}
+	return false
+}
+
+func (x *PrefixAllowance) GetLiveBytes() int64 {
+	if x != nil {
+		return x.LiveBytes
+	}
+	return 0
+}
+
+func (x *PrefixAllowance) GetGrowthBytes() int64 {
+	if x != nil {
+		return x.GrowthBytes
+	}
+	return 0
+}
+
 // Sizes are those of the uncompressed rows, with their keys and metadata.
 type PrefixUsage struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -248,7 +328,7 @@ type PrefixUsage struct {
 
 func (x *PrefixUsage) Reset() {
 	*x = PrefixUsage{}
-	mi := &file_metastorepb_usage_proto_msgTypes[2]
+	mi := &file_metastorepb_usage_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -260,7 +340,7 @@ func (x *PrefixUsage) String() string {
 func (*PrefixUsage) ProtoMessage() {}
 
 func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_metastorepb_usage_proto_msgTypes[2]
+	mi := &file_metastorepb_usage_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -273,7 +353,7 @@ func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixUsage.ProtoReflect.Descriptor instead.
 func (*PrefixUsage) Descriptor() ([]byte, []int) {
-	return file_metastorepb_usage_proto_rawDescGZIP(), []int{2}
+	return file_metastorepb_usage_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PrefixUsage) GetPrefix() string {
@@ -326,7 +406,7 @@ type KeyUsage struct {
 
 func (x *KeyUsage) Reset() {
 	*x = KeyUsage{}
-	mi := &file_metastorepb_usage_proto_msgTypes[3]
+	mi := &file_metastorepb_usage_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +418,7 @@ func (x *KeyUsage) String() string {
 func (*KeyUsage) ProtoMessage() {}
 
 func (x *KeyUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_metastorepb_usage_proto_msgTypes[3]
+	mi := &file_metastorepb_usage_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +431,7 @@ func (x *KeyUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUsage.ProtoReflect.Descriptor instead.
 func (*KeyUsage) Descriptor() ([]byte, []int) {
-	return file_metastorepb_usage_proto_rawDescGZIP(), []int{3}
+	return file_metastorepb_usage_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KeyUsage) GetKey() string {
@@ -396,7 +476,7 @@ type KeyspaceUsage struct {
 
 func (x *KeyspaceUsage) Reset() {
 	*x = KeyspaceUsage{}
-	mi := &file_metastorepb_usage_proto_msgTypes[4]
+	mi := &file_metastorepb_usage_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -408,7 +488,7 @@ func (x *KeyspaceUsage) String() string {
 func (*KeyspaceUsage) ProtoMessage() {}
 
 func (x *KeyspaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_metastorepb_usage_proto_msgTypes[4]
+	mi := &file_metastorepb_usage_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -421,7 +501,7 @@ func (x *KeyspaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceUsage.ProtoReflect.Descriptor instead.
 func (*KeyspaceUsage) Descriptor() ([]byte, []int) {
-	return file_metastorepb_usage_proto_rawDescGZIP(), []int{4}
+	return file_metastorepb_usage_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KeyspaceUsage) GetName() string {
@@ -459,7 +539,7 @@ const file_metastorepb_usage_proto_rawDesc = "" +
 	"\x17metastorepb/usage.proto\x12\fmetastore.v1\"<\n" +
 	"\fUsageRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xbe\x04\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xfd\x04\n" +
 	"\rUsageResponse\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1d\n" +
@@ -476,7 +556,16 @@ const file_metastorepb_usage_proto_rawDesc = "" +
 	" \x01(\bR\x0fquotaProtection\x12/\n" +
 	"\x13restricted_prefixes\x18\v \x03(\tR\x12restrictedPrefixes\x129\n" +
 	"\tkeyspaces\x18\f \x03(\v2\x1b.metastore.v1.KeyspaceUsageR\tkeyspaces\x12\x19\n" +
-	"\bno_space\x18\r \x01(\bR\anoSpace\"\x9b\x01\n" +
+	"\bno_space\x18\r \x01(\bR\anoSpace\x12=\n" +
+	"\n" +
+	"allowances\x18\x0e \x03(\v2\x1d.metastore.v1.PrefixAllowanceR\n" +
+	"allowances\"\x89\x01\n" +
+	"\x0fPrefixAllowance\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1c\n" +
+	"\tremainder\x18\x02 \x01(\bR\tremainder\x12\x1d\n" +
+	"\n" +
+	"live_bytes\x18\x03 \x01(\x03R\tliveBytes\x12!\n" +
+	"\fgrowth_bytes\x18\x04 \x01(\x03R\vgrowthBytes\"\x9b\x01\n" +
 	"\vPrefixUsage\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1c\n" +
 	"\tremainder\x18\x02 \x01(\bR\tremainder\x12\x12\n" +
@@ -512,27 +601,29 @@ func file_metastorepb_usage_proto_rawDescGZIP() []byte {
 	return file_metastorepb_usage_proto_rawDescData
 }
 
-var file_metastorepb_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_metastorepb_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_metastorepb_usage_proto_goTypes = []any{
-	(*UsageRequest)(nil),  // 0: metastore.v1.UsageRequest
-	(*UsageResponse)(nil), // 1: metastore.v1.UsageResponse
-	(*PrefixUsage)(nil),   // 2: metastore.v1.PrefixUsage
-	(*KeyUsage)(nil),      // 3: metastore.v1.KeyUsage
-	(*KeyspaceUsage)(nil), // 4: metastore.v1.KeyspaceUsage
+	(*UsageRequest)(nil),    // 0: metastore.v1.UsageRequest
+	(*UsageResponse)(nil),   // 1: metastore.v1.UsageResponse
+	(*PrefixAllowance)(nil), // 2: metastore.v1.PrefixAllowance
+	(*PrefixUsage)(nil),     // 3: metastore.v1.PrefixUsage
+	(*KeyUsage)(nil),        // 4: metastore.v1.KeyUsage
+	(*KeyspaceUsage)(nil),   // 5: metastore.v1.KeyspaceUsage
 }
 var file_metastorepb_usage_proto_depIdxs = []int32{
-	2, // 0: metastore.v1.UsageResponse.total:type_name -> metastore.v1.PrefixUsage
-	2, // 1: metastore.v1.UsageResponse.prefixes:type_name -> metastore.v1.PrefixUsage
-	3, // 2: metastore.v1.UsageResponse.largest_keys:type_name -> metastore.v1.KeyUsage
-	3, // 3: metastore.v1.UsageResponse.most_rewritten_keys:type_name -> metastore.v1.KeyUsage
-	4, // 4: metastore.v1.UsageResponse.keyspaces:type_name -> metastore.v1.KeyspaceUsage
-	0, // 5: metastore.v1.Usage.Get:input_type -> metastore.v1.UsageRequest
-	1, // 6: metastore.v1.Usage.Get:output_type -> metastore.v1.UsageResponse
-	6, // [6:7] is the sub-list for method output_type
-	5, // [5:6] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	3, // 0: metastore.v1.UsageResponse.total:type_name -> metastore.v1.PrefixUsage
+	3, // 1: metastore.v1.UsageResponse.prefixes:type_name -> metastore.v1.PrefixUsage
+	4, // 2: metastore.v1.UsageResponse.largest_keys:type_name -> metastore.v1.KeyUsage
+	4, // 3: metastore.v1.UsageResponse.most_rewritten_keys:type_name -> metastore.v1.KeyUsage
+	5, // 4: metastore.v1.UsageResponse.keyspaces:type_name -> metastore.v1.KeyspaceUsage
+	2, // 5: metastore.v1.UsageResponse.allowances:type_name -> metastore.v1.PrefixAllowance
+	0, // 6: metastore.v1.Usage.Get:input_type -> metastore.v1.UsageRequest
+	1, // 7: metastore.v1.Usage.Get:output_type -> metastore.v1.UsageResponse
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_metastorepb_usage_proto_init() }
@@ -546,7 +637,7 @@ func file_metastorepb_usage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metastorepb_usage_proto_rawDesc), len(file_metastorepb_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

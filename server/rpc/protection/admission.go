@@ -2,6 +2,7 @@ package protection
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,74 +14,95 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// largeWriteBytes is the cost from which a write is among the first to wait for a compaction.
-const largeWriteBytes = 16 << 10
+// LargeWriteBytes is the cost from which a write is among the first to wait for a compaction.
+const LargeWriteBytes = 16 << 10
 
-// quotasOver returns the protected quotas that a write to k counts toward. The others have no owner. A replica's writes
-// are for its source to judge.
-func (m *Manager) quotasOver(k Keyspace) (all [2]quota) {
-	if !m.opts.Enabled && k.Info().Settings.QuotaProtection <= 0 || k.Keyspace().Replication().IsReplica() {
-		return all
-	}
-	for i, owner := range [2]Keyspace{k, m.opts.Default} {
-		if q, isProtected := m.quotaOf(owner); isProtected && (i == 0 || k.Info().ID != state.DefaultKeyspace) {
-			all[i] = q
+// quotasOver yields the protected quotas that a write to k counts toward. A replica's writes are for its source to judge.
+func (m *Manager) quotasOver(k Keyspace) iter.Seq[quota] {
+	return func(yield func(quota) bool) {
+		mayBeProtected := m.opts.Enabled || k.Info().Settings.QuotaProtection > 0
+		if !mayBeProtected || k.Keyspace().Replication().IsReplica() {
+			return
+		}
+		if q, isProtected := m.quotaOf(k); isProtected && !yield(q) {
+			return
+		}
+		if q, isProtected := m.quotaOf(m.opts.Default); isProtected && k.Info().ID != state.DefaultKeyspace {
+			yield(q)
 		}
 	}
-	return all
 }
 
-// MustWait reports whether a write should wait, because history fills a quota faster than it is compacted, or because
-// the store has outgrown the last verdict. It also makes Run keep up with the writes.
-func (m *Manager) MustWait(k Keyspace, costBytes int) (wait bool) {
-	for _, q := range m.quotasOver(k) {
-		if q.owner == nil {
-			continue
-		}
-		bytes := q.usageBytes()
-		used, v, checkedBytes := q.share(bytes), initialVerdict, int64(0)
-		if used < watchShare {
-			continue
-		}
-		if g := m.guardOf(q); g != nil {
-			v, checkedBytes = g.verdict.Load(), g.checkedBytes.Load()
-		}
-		isMakingSpace := used >= v.compactAt || q.isMembers() && m.isDefragmenting.Load()
-		wait = wait || used >= v.delayAt(costBytes >= largeWriteBytes) || isMakingSpace && bytes+int64(costBytes) >= q.bytes
-		if wait || q.share(bytes-checkedBytes) >= minStepShare {
-			select {
-			case m.wake <- struct{}{}:
-			default:
-			}
-		}
+// Delay is the reason why a write should wait.
+type Delay int
+
+const (
+	// NoDelay lets the write proceed.
+	NoDelay Delay = iota
+	// ForVerdict means that the store has outgrown the last verdict, or that the member has just started.
+	ForVerdict
+	// ForSpace means that a quota fills faster than its history is compacted.
+	ForSpace
+)
+
+// DelayOf returns whether a write to k should wait. It also makes Run keep up with the writes.
+func (m *Manager) DelayOf(k Keyspace, costBytes int) (delay Delay) {
+	for q := range m.quotasOver(k) {
+		delay = max(delay, m.delayUnder(q, costBytes))
 	}
-	return wait
+	return delay
+}
+
+func (m *Manager) delayUnder(q quota, costBytes int) (delay Delay) {
+	bytes := q.usageBytes()
+	used := q.share(bytes)
+	if used < dominantStopShare {
+		return NoDelay
+	}
+	g := m.guardOf(q)
+	if g == nil || g.verdict.Load() == initialVerdict {
+		m.wakeUp()
+		return ForVerdict
+	}
+	v := g.verdict.Load()
+	fitsOnlyAfterCompaction := used >= v.compactAt && bytes+int64(costBytes) >= q.bytes
+	switch {
+	case used >= v.delayAt(costBytes >= LargeWriteBytes), fitsOnlyAfterCompaction:
+		delay = ForSpace
+	case bytes >= g.outdatedAtBytes.Load():
+		delay = ForVerdict
+	}
+	if delay != NoDelay || q.share(bytes-g.checkedBytes.Load()) >= minStepShare {
+		m.wakeUp()
+	}
+	return delay
+}
+
+func (m *Manager) wakeUp() {
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
 }
 
 // RestrictedPut is a put under a restricted prefix.
 type RestrictedPut struct {
-	put         *pb.PutRequest
-	restriction Restriction
+	put *pb.PutRequest
+	restriction
 }
 
 // RestrictedPuts returns the puts of a request to k that a restriction covers, in either branch of a transaction.
 func (m *Manager) RestrictedPuts(k Keyspace, request proto.Message) (all []RestrictedPut) {
-	for _, q := range m.quotasOver(k) {
-		if q.owner == nil {
+	for q := range m.quotasOver(k) {
+		v := m.verdictOf(q)
+		if len(v.restricted) == 0 {
 			continue
 		}
-		g := m.guardOf(q)
-		if g == nil {
-			continue
-		}
-		if restrictions := g.verdict.Load().restrictions; len(restrictions) > 0 {
-			forEachPut(request, func(put *pb.PutRequest) {
-				key := string(put.GetKey())
-				if i := slices.IndexFunc(restrictions, func(r Restriction) bool { return r.covers(k.Info().Name, key) }); i >= 0 {
-					all = append(all, RestrictedPut{put, restrictions[i]})
-				}
-			})
-		}
+		forEachPut(request, func(put *pb.PutRequest) {
+			if r, isRestricted := v.restrictionOf(k.Info().Name, string(put.GetKey())); isRestricted {
+				all = append(all, RestrictedPut{put, r})
+			}
+		})
 	}
 	return all
 }
@@ -109,14 +131,15 @@ func (m *Manager) Refusal(k Keyspace, puts []RestrictedPut) (refusal, err error)
 		}
 		what := "new keys"
 		if len(current.KVs) > 0 {
-			if len(p.put.Value)-len(current.KVs[0].Value) <= p.restriction.ToleranceBytes {
+			if len(p.put.Value)-len(current.KVs[0].Value) <= p.toleranceBytes {
 				continue
 			}
-			what = fmt.Sprintf("values that grow by more than %d bytes", p.restriction.ToleranceBytes)
+			what = fmt.Sprintf("values that grow by more than %d bytes", p.toleranceBytes)
 		}
 		m.refusedCount.Add(1)
-		return status.Errorf(codes.ResourceExhausted, "quota protection: the store is nearly full because the prefix %q has grown, "+
-			"so %s are refused there; delete keys or raise the quota", p.restriction.Prefix, what), nil
+		return status.Errorf(codes.ResourceExhausted,
+			"quota protection: the store is nearly full, and the prefix %q has reached its limit, "+
+				"so %s are refused there; delete keys or raise the quota", p.prefix, what), nil
 	}
 	return nil, nil
 }

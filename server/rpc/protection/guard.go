@@ -3,27 +3,27 @@ package protection
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/access"
-	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/usage"
+	"metastore.io/metastore/server/sys/pace"
 )
 
 const (
 	// A guard rests for restFactor times the duration of its last scan, unless writes are about to wait.
 	restFactor = 10
-	// Deletes free space without changing the usage, so a guard that refuses writes also scans after any change, but
+	// Deletes free space without changing the usage, so a guard that may refuse writes also scans after any change, but
 	// rests for recheckFactor times the duration of a scan, and at least minRecheckInterval.
 	recheckFactor      = 50
 	minRecheckInterval = 500 * time.Millisecond
+	// maxLagShare is how far the store may outgrow a due scan before writes wait for it.
+	maxLagShare = 0.01
 	// maxWaitForReaders is how long archivers may delay a compaction while writes wait for it. It is well below the
 	// renewal deadline of Kubernetes' leader elections.
 	maxWaitForReaders = 2 * time.Second
@@ -60,8 +60,9 @@ type guard struct {
 	verdict atomic.Pointer[verdict]
 	// checkedBytes is the usage at the last check.
 	checkedBytes atomic.Int64
-	quotaBytes   int64
-	model        model
+	// outdatedAtBytes is the usage from which writes wait for the next verdict.
+	outdatedAtBytes atomic.Int64
+	quotaBytes      int64
 	// grownBytes sums the increases of the usage since the last scan, so that compactions do not hide them.
 	grownBytes int64
 	// scannedVersion is the result of version at the last scan.
@@ -73,34 +74,51 @@ type guard struct {
 }
 
 func (m *Manager) check(ctx context.Context, q quota) {
-	bytes, k := q.usageBytes(), q.owner.Keyspace()
-	used, log := q.share(bytes), m.opts.Logger.With("keyspace", cmp.Or(q.name(), "default"))
-	g, v := m.guardOf(q), initialVerdict
-	if g != nil && (used < watchShare || g.quotaBytes != q.bytes) {
-		if m.guards.Delete(q.name()); len(g.model.restrictions) > 0 {
-			log.Info("quota protection has lifted its restrictions")
+	bytes := q.usageBytes()
+	used := q.share(bytes)
+	if g := m.guardOf(q); g != nil {
+		if used < watchShare || g.quotaBytes != q.bytes {
+			m.guards.Delete(q.name())
+			m.logChanges(q, g.verdict.Load(), initialVerdict)
 		}
-		g = nil
 	}
+	v := initialVerdict
 	if used >= watchShare {
-		if g == nil {
-			g = &guard{quotaBytes: q.bytes, unhinderedAt: time.Now()}
-			g.verdict.Store(initialVerdict)
-			m.guards.Store(q.name(), g)
-		}
-		g.grownBytes += max(bytes-g.checkedBytes.Swap(bytes), 0)
-		if err := m.scanIfDue(ctx, q, g, used); err != nil && ctx.Err() == nil {
-			log.Warn("quota protection failed; will retry", "error", err)
-		}
-		if v = g.verdict.Load(); used < v.delayAt(true) {
-			g.unhinderedAt = time.Now()
-		} else if time.Since(g.unhinderedAt) > maxWaitForReaders {
-			m.releaseReaderHolds(q)
-		}
+		v = m.updateGuard(ctx, q, bytes)
 	}
+	k := q.owner.Keyspace()
 	if k.HasAlarm(pb.AlarmType_NOSPACE) && v.mayDisarm(used) && !k.KV().IsKeyLimitReached() {
 		m.disarm(ctx, q)
 	}
+}
+
+// updateGuard tells the guard of a quota its usage, and returns its verdict.
+func (m *Manager) updateGuard(ctx context.Context, q quota, bytes int64) *verdict {
+	g := m.guardOf(q)
+	if g == nil {
+		g = &guard{quotaBytes: q.bytes, unhinderedAt: time.Now()}
+		g.verdict.Store(initialVerdict)
+		m.guards.Store(q.name(), g)
+	}
+	g.grownBytes += max(bytes-g.checkedBytes.Swap(bytes), 0)
+	g.publishOutdatedAt()
+	if g.isScanDue(q, q.share(bytes)) {
+		if err := m.renewVerdict(ctx, q, g); err != nil && ctx.Err() == nil {
+			m.opts.Logger.Warn("quota protection failed; will retry", "keyspace", cmp.Or(q.name(), "default"), "error", err)
+		}
+	}
+	v := g.verdict.Load()
+	if q.share(bytes) < v.delayAt(true) {
+		g.unhinderedAt = time.Now()
+	} else if time.Since(g.unhinderedAt) > maxWaitForReaders {
+		m.releaseReaderHolds(q)
+	}
+	return v
+}
+
+func (g *guard) publishOutdatedAt() {
+	allowedBytes := int64((g.verdict.Load().scanAfter() + maxLagShare) * float64(g.quotaBytes))
+	g.outdatedAtBytes.Store(g.checkedBytes.Load() - g.grownBytes + allowedBytes)
 }
 
 func (m *Manager) guardOf(q quota) *guard {
@@ -109,43 +127,54 @@ func (m *Manager) guardOf(q quota) *guard {
 	return found
 }
 
-func (m *Manager) scanIfDue(ctx context.Context, q quota, g *guard, used float64) error {
-	v, rested := g.verdict.Load(), time.Since(g.scannedAt)
-	isBlocking := len(v.restrictions) > 0 || q.owner.Keyspace().HasAlarm(pb.AlarmType_NOSPACE)
+func (m *Manager) verdictOf(q quota) *verdict {
+	if g := m.guardOf(q); g != nil {
+		return g.verdict.Load()
+	}
+	return initialVerdict
+}
+
+func (g *guard) isScanDue(q quota, used float64) bool {
+	v := g.verdict.Load()
+	rested := time.Since(g.scannedAt)
+	grown := q.share(g.grownBytes)
+	mayRefuse := v.live+grown >= dominantStopShare || q.owner.Keyspace().HasAlarm(pb.AlarmType_NOSPACE)
 	switch {
-	case used >= v.compactAt && rested >= g.scanDuration:
-	case q.share(g.grownBytes) >= v.scanAfter && (rested >= restFactor*g.scanDuration || q.share(g.grownBytes) >= 2*v.scanAfter):
-	case isBlocking && rested >= max(recheckFactor*g.scanDuration, minRecheckInterval):
-	default:
-		return nil
+	case grown >= v.scanAfter()+minStepShare:
+		return true
+	case used >= v.compactAt:
+		return rested >= g.scanDuration
+	case grown >= v.scanAfter():
+		return rested >= restFactor*g.scanDuration
 	}
-	keyspaces, otherBytes := m.keyspacesUnder(q), int64(0)
-	if q.isMembers() {
-		otherBytes = m.opts.SoftDeletedBytes()
-	}
-	current := version(q, keyspaces)
-	if current == g.scannedVersion {
+	return mayRefuse && rested >= max(recheckFactor*g.scanDuration, minRecheckInterval)
+}
+
+// renewVerdict scans the keyspaces under a quota if they have changed, and compacts them if necessary.
+func (m *Manager) renewVerdict(ctx context.Context, q quota, g *guard) error {
+	hasAlarm := q.owner.Keyspace().HasAlarm(pb.AlarmType_NOSPACE)
+	current := version(q, m.keyspacesUnder(q))
+	if current == g.scannedVersion && !g.verdict.Load().shouldCompact(hasAlarm) {
+		g.grownBytes = 0
 		return nil
 	}
 	began := time.Now()
-	s, scanned, err := scan(ctx, q, keyspaces, otherBytes)
-	g.scannedAt, g.scanDuration = time.Now(), time.Since(began)
+	pacer := pace.NewForResourceHolder()
+	measured, scanned, err := m.scan(q, func() error { return pacer.Pause(ctx) })
+	g.scannedAt = time.Now()
+	g.scanDuration = time.Since(began)
 	if err != nil {
 		return err
 	}
-	next, compact := g.model.next(s)
-	g.verdict.Store(next)
-	m.logChanges(q, v.restrictions, next.restrictions, s)
-	if g.grownBytes = 0; compact {
-		err = m.compact(ctx, scanned)
+	next := newVerdict(measured)
+	m.logChanges(q, g.verdict.Swap(next), next)
+	g.scannedVersion = current
+	g.grownBytes = 0
+	g.publishOutdatedAt()
+	if next.shouldCompact(hasAlarm) {
+		return m.compact(ctx, scanned)
 	}
-	if next.defragment && q.isMembers() {
-		m.startDefragmentation(ctx)
-	}
-	if err == nil {
-		g.scannedVersion = current
-	}
-	return err
+	return nil
 }
 
 func (m *Manager) keyspacesUnder(q quota) []Keyspace {
@@ -174,61 +203,15 @@ func version(q quota, keyspaces []Keyspace) int64 {
 	return n
 }
 
-func (m *Manager) logChanges(q quota, before, after []Restriction, s measurement) {
-	for _, r := range after {
-		if !slices.Contains(before, r) {
+func (m *Manager) logChanges(q quota, before, after *verdict) {
+	for _, r := range after.restricted {
+		if !slices.Contains(before.restricted, r) {
 			m.opts.Logger.Warn("quota protection refuses new keys and growth under a prefix",
 				"keyspace", cmp.Or(r.Keyspace, "default"), "prefix", usage.Printable(r.Prefix),
-				"live-percent", int(100*s.live), "quota-bytes", q.bytes, "tolerance-bytes", r.ToleranceBytes)
+				"live-percent", int(100*after.live), "quota-bytes", q.bytes)
 		}
 	}
-	if len(before) > 0 && len(after) == 0 {
+	if len(before.restricted) > 0 && len(after.restricted) == 0 {
 		m.opts.Logger.Info("quota protection has lifted its restrictions", "keyspace", cmp.Or(q.name(), "default"))
 	}
-}
-
-// compact halves the history of the keyspaces that have most of it.
-func (m *Manager) compact(ctx context.Context, all []scannedKeyspace) (err error) {
-	var total int64
-	for _, k := range all {
-		total += k.historyBytes
-	}
-	for _, k := range fewLargest(all, total, len(all), func(k scannedKeyspace) int64 { return k.historyBytes }) {
-		switch failed := propose(ctx, k.Keyspace, state.KindCompact, &pb.CompactionRequest{Revision: k.halvingRev}); {
-		case failed == nil:
-			m.compactionCount.Add(1)
-			m.opts.Logger.Info("quota protection has compacted history early", "keyspace", cmp.Or(k.Info().Name, "default"),
-				"revision", k.halvingRev, "history-bytes", k.historyBytes)
-		case !errors.Is(failed, mvcc.ErrCompacted): // otherwise, another member was faster
-			err = errors.Join(err, failed)
-		}
-	}
-	return err
-}
-
-// disarm removes the NOSPACE alarms that this member can judge. A tenant has the same size on all members, but another
-// member may have less space.
-func (m *Manager) disarm(ctx context.Context, q quota) {
-	k, self := q.owner.Keyspace(), q.owner.Status()
-	for _, a := range k.Alarms() {
-		isOthers := q.isMembers() && slices.ContainsFunc(k.Members(), func(m state.Member) bool { return m.ID == a.MemberID })
-		if a.Alarm != pb.AlarmType_NOSPACE || a.MemberID != self.ID && (isOthers || !self.IsLeader()) {
-			continue
-		}
-		request := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.MemberID, Alarm: a.Alarm}
-		if propose(ctx, q.owner, state.KindAlarm, request) == nil { // otherwise, the next check tries again
-			m.opts.Logger.Info("quota protection has disarmed the NOSPACE alarm", "keyspace", cmp.Or(q.name(), "default"))
-		}
-	}
-}
-
-func propose(ctx context.Context, k Keyspace, kind state.CommandKind, request proto.Message) error {
-	body, err := proto.Marshal(request)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, proposalTimeout)
-	defer cancel()
-	r, _, err := k.Propose(ctx, state.Command{Kind: kind, Body: body})
-	return cmp.Or(err, r.Err)
 }

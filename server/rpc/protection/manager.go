@@ -25,7 +25,6 @@ type Keyspace interface {
 	Keyspace() *state.Keyspace
 	Info() *state.KeyspaceInfo
 	Status() raftgroup.Status
-	Defragment() error
 }
 
 // Options holds the settings and dependencies of a Manager.
@@ -50,9 +49,6 @@ type Manager struct {
 	// wake makes Run check all quotas.
 	wake                          chan struct{}
 	refusedCount, compactionCount atomic.Uint64
-	// Whoever sets isDefragmenting owns nextDefragmentationAt.
-	isDefragmenting       atomic.Bool
-	nextDefragmentationAt time.Time
 }
 
 // New returns a Manager. It changes its verdicts only during Run.
@@ -97,7 +93,10 @@ func (m *Manager) checkTenants(ctx context.Context) {
 }
 
 func (m *Manager) isEnabledBy(s *state.KeyspaceSettings) bool {
-	return s.QuotaProtection > 0 || s.QuotaProtection == 0 && m.opts.Enabled
+	if s.QuotaProtection == 0 {
+		return m.opts.Enabled
+	}
+	return s.QuotaProtection > 0
 }
 
 // Protects reports whether a keyspace's own quota is protected. That of the default keyspace is the member's.
@@ -106,17 +105,43 @@ func (m *Manager) Protects(k Keyspace) bool {
 	return isProtected
 }
 
-// Restrictions returns the current restrictions of all keyspaces.
-func (m *Manager) Restrictions() (all []Restriction) {
-	m.guards.Range(func(_, g any) bool {
-		for _, r := range g.(*guard).verdict.Load().restrictions {
-			if !slices.ContainsFunc(all, func(o Restriction) bool { return o.Keyspace == r.Keyspace && o.Prefix == r.Prefix }) {
+// Restrictions returns the restricted prefixes of all keyspaces.
+func (m *Manager) Restrictions() (all []Scope) {
+	seen := map[Scope]bool{}
+	for _, g := range m.guards.Range {
+		for _, r := range g.(*guard).verdict.Load().restricted {
+			if !seen[r] {
+				seen[r] = true
 				all = append(all, r)
 			}
 		}
-		return true
-	})
+	}
 	return all
+}
+
+// Allowances returns how much the resources of k may still grow, largest first. It scans the keyspaces under k's own
+// quota, and calls pause between the steps. A tenant must not cause a scan of the others, so the member's quota counts
+// only once it has a verdict.
+func (m *Manager) Allowances(k Keyspace, pause func() error) (all []Allowance, _ error) {
+	name := k.Info().Name
+	for q := range m.quotasOver(k) {
+		v := m.verdictOf(q)
+		if q.name() == name {
+			measured, _, err := m.scan(q, pause)
+			if err != nil {
+				return nil, err
+			}
+			v = newVerdict(measured)
+		}
+		for _, a := range v.allowances() {
+			if i := slices.IndexFunc(all, func(o Allowance) bool { return o.Scope == a.Scope }); i >= 0 {
+				all[i].GrowthBytes = min(all[i].GrowthBytes, a.GrowthBytes)
+			} else if a.Keyspace == name {
+				all = append(all, a)
+			}
+		}
+	}
+	return all, nil
 }
 
 // Counts returns how many requests this member has refused, and how many early compactions it has started.

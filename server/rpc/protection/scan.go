@@ -1,16 +1,13 @@
 package protection
 
 import (
-	"context"
 	"errors"
 	"math/bits"
 	"slices"
-	"strings"
 
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/usage"
-	"metastore.io/metastore/server/sys/pace"
 )
 
 // ageHistogram sums history by the number of revisions since it became obsolete. Each power of two has four buckets.
@@ -41,19 +38,28 @@ func (h *ageHistogram) medianAge(total int64) int64 {
 // scannedKeyspace is the usage of one keyspace, in bytes of rows.
 type scannedKeyspace struct {
 	Keyspace
-	tree *usage.Node
+	// liveTree has only the keys that exist.
+	liveTree *usage.Node
+	// rowBytes is the size of all rows.
+	rowBytes int64
 	// historyBytes is what a compaction can remove, and a compaction at halvingRev removes at least half of it.
 	historyBytes, halvingRev int64
 	// compactedBytes is what a compaction is removing.
 	compactedBytes int64
 }
 
-func scanKeyspace(ctx context.Context, k Keyspace, totalBytes int64) (s scannedKeyspace, err error) {
-	kv, ages := k.Keyspace().KV(), new(ageHistogram)
-	rev, compactRev, pacer := kv.Rev(), kv.CompactRev(), pace.NewForResourceHolder()
-	tree := usage.NewBuilder(totalBytes, totalBytes) // only bytes matter
-	err = kv.ScanUsage(nil, nil, func(key *mvcc.KeyUsage) {
-		tree.Add(key.Key, key.Totals)
+func scanKeyspace(k Keyspace, quotaBytes int64, pause func() error) (scannedKeyspace, error) {
+	s := scannedKeyspace{Keyspace: k}
+	kv := k.Keyspace().KV()
+	rev := kv.Rev()
+	compactRev := kv.CompactRev()
+	ages := new(ageHistogram)
+	tree := usage.NewBuilder(quotaBytes, quotaBytes) // only bytes matter
+	err := kv.ScanUsage(nil, nil, func(key *mvcc.KeyUsage) {
+		s.rowBytes += key.Bytes()
+		if key.Keys > 0 {
+			tree.Add(key.Key, usage.Totals{LiveBytes: key.LiveBytes})
+		}
 		for _, row := range key.History {
 			if row.ObsoleteAt <= compactRev {
 				s.compactedBytes += row.Bytes
@@ -61,44 +67,50 @@ func scanKeyspace(ctx context.Context, k Keyspace, totalBytes int64) (s scannedK
 				ages[ageBucket(max(rev-row.ObsoleteAt, 0))] += row.Bytes
 			}
 		}
-	}, func() error { return pacer.Pause(ctx) })
-	s.Keyspace, s.tree = k, tree.Finish()
-	s.tree.Prefix = k.Info().Name
+	}, pause)
+	s.liveTree = tree.Finish()
+	s.liveTree.Prefix = k.Info().Name
 	if k.Keyspace().Availability() == state.Writable {
-		s.historyBytes = s.tree.HistoryBytes - s.compactedBytes
+		s.historyBytes = s.rowBytes - s.liveTree.LiveBytes - s.compactedBytes
 		s.halvingRev = rev - ages.medianAge(s.historyBytes)
 	}
 	return s, err
 }
 
-// scan measures the keyspaces under a quota. otherBytes is the size of any other rows that count toward it.
-func scan(ctx context.Context, q quota, keyspaces []Keyspace, otherBytes int64) (m measurement, all []scannedKeyspace, _ error) {
-	rowBytes := otherBytes
+// scan measures the keyspaces under a quota. It calls pause between its steps.
+func (m *Manager) scan(q quota, pause func() error) (_ measurement, all []scannedKeyspace, _ error) {
+	keyspaces := m.keyspacesUnder(q)
+	var rowBytes, historyBytes, compactedBytes int64
+	if q.isMembers() {
+		rowBytes = m.opts.SoftDeletedBytes()
+	}
 	for _, k := range keyspaces {
 		rowBytes += k.Keyspace().KV().RowBytes()
 	}
 	size := q.owner.Keyspace().Size()
-	m.root = &usage.Node{}
-	historyBytes, compactedBytes := int64(0), int64(0)
+	root := &usage.Node{}
 	for _, k := range keyspaces {
-		s, err := scanKeyspace(ctx, k, rowBytes)
+		s, err := scanKeyspace(k, q.bytes, pause)
 		if errors.Is(err, mvcc.ErrRetired) { // a replica is loading, or the keyspace was deleted
 			continue
 		} else if err != nil {
-			return m, nil, err
+			return measurement{}, nil, err
 		}
-		all, m.root.Children = append(all, s), append(m.root.Children, s.tree)
-		m.root.Add(s.tree.Totals)
-		historyBytes, compactedBytes = historyBytes+s.historyBytes, compactedBytes+s.compactedBytes
+		all = append(all, s)
+		root.Children = append(root.Children, s.liveTree)
+		root.Add(s.liveTree.Totals)
+		historyBytes += s.historyBytes
+		compactedBytes += s.compactedBytes
 	}
+	storedPerRowByte := float64(max(size.UsedBytes, 1)) / float64(max(rowBytes, 1))
 	// A row takes at most its own size, and its part of the engine's overhead.
-	atMost := func(bytes int64) float64 {
-		return q.share(bytes) * max(float64(size.UsedBytes)/float64(max(rowBytes, 1)), 1)
-	}
-	m.uncompressedLive = q.share(m.root.LiveBytes)
-	m.live = max(q.share(size.UsedBytes)-atMost(m.root.HistoryBytes+otherBytes), 0)
-	m.used = max(q.share(size.QuotaUsageBytes())-atMost(compactedBytes), m.live)
-	m.history = min(atMost(historyBytes), m.used-m.live)
-	slices.SortFunc(m.root.Children, func(a, b *usage.Node) int { return strings.Compare(a.Prefix, b.Prefix) })
-	return m, all, nil
+	atMost := func(bytes int64) float64 { return q.share(bytes) * max(storedPerRowByte, 1) }
+	used := max(q.share(size.QuotaUsageBytes())-atMost(compactedBytes), 0)
+	return measurement{
+		quotaBytes: q.bytes,
+		used:       used,
+		live:       q.share(root.LiveBytes) * storedPerRowByte,
+		history:    min(atMost(historyBytes), used),
+		root:       root,
+	}, all, nil
 }

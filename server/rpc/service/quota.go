@@ -9,6 +9,7 @@ import (
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/call"
+	"metastore.io/metastore/server/rpc/protection"
 	"metastore.io/metastore/server/rpc/requests"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
@@ -39,7 +40,7 @@ func (s *Keyspace) checkQuota(ctx context.Context, costBytes int) error {
 		return err
 	}
 	// Smaller writes may still fit, and the alarm would reject them.
-	if s.member.Protection.Protects(s.backend) {
+	if s.member.Protection.Protects(s.backend) && s.FitsQuota(min(costBytes, protection.LargeWriteBytes)) {
 		return rpctypes.ErrGRPCNoSpace
 	}
 	if s.limits.DefersNoSpaceAlarm() {

@@ -9,20 +9,31 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/call"
+	"metastore.io/metastore/server/rpc/protection"
 	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 )
 
 const (
 	// maxHeadroomWait is how long a write waits for an early compaction. It is below the timeouts of Kubernetes' clients.
-	maxHeadroomWait      = 5 * time.Second
+	maxHeadroomWait = 5 * time.Second
+	// maxVerdictWait is how long a write waits for a scan, before the previous verdict is applied to it.
+	maxVerdictWait       = time.Second
 	headroomPollInterval = 10 * time.Millisecond
 )
 
-// awaitHeadroom delays a write while quota protection is making space for it.
+// awaitHeadroom delays a write while quota protection is measuring the store, or making space in it.
 func (s *Keyspace) awaitHeadroom(ctx context.Context, costBytes int) error {
-	for waited := time.Duration(0); s.member.Protection.MustWait(s.backend, costBytes); waited += headroomPollInterval {
-		if waited >= maxHeadroomWait || s.backend.Keyspace().IsOutOfSpace() {
+	for waited := time.Duration(0); ; waited += headroomPollInterval {
+		switch delay := s.member.Protection.DelayOf(s.backend, costBytes); {
+		case delay == protection.NoDelay:
+			return nil
+		case delay == protection.ForVerdict && waited >= maxVerdictWait:
+			return nil
+		case delay == protection.ForSpace && s.backend.Keyspace().IsOutOfSpace():
+			return rpctypes.ErrGRPCNoSpace
+		case waited >= maxHeadroomWait:
+			s.member.Protection.RaiseAlarmIfFull(ctx, s.backend)
 			return rpctypes.ErrGRPCNoSpace
 		}
 		if err := call.SuspendIfInline(ctx); err != nil {
@@ -32,7 +43,6 @@ func (s *Keyspace) awaitHeadroom(ctx context.Context, costBytes int) error {
 			return err
 		}
 	}
-	return nil
 }
 
 // checkRestrictions refuses a write that adds to a prefix which quota protection has restricted.

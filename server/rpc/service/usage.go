@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -49,7 +50,12 @@ func (s *usageServer) Get(ctx context.Context, r *metastorepb.UsageRequest) (*me
 		Partial: !viewer.mayReadPrefix(""), QuotaProtection: s.member.Protection.Protects(s.backend),
 	}
 	var report mvcc.UsageReport
-	if err := s.runUsageScan(ctx, func(pause func() error) error {
+	if err := s.runUsageScan(ctx, func(pause func() error) (err error) {
+		if !resp.Partial {
+			if resp.Allowances, err = s.allowancesUnder(string(r.Prefix), keyLimit, pause); err != nil {
+				return err
+			}
+		}
 		return s.readKeyspace(ctx, func(k *state.Keyspace) (err error) {
 			resp.Revision = k.KV().Rev()
 			resp.NoSpace = k.IsOutOfSpace()
@@ -85,6 +91,22 @@ func (s *usageServer) Get(ctx context.Context, r *metastorepb.UsageRequest) (*me
 		resp.Keyspaces = s.largestKeyspaces(keyLimit, restricted)
 	}
 	return resp, nil
+}
+
+// allowancesUnder returns the allowances of the limit largest resources that have keys with a prefix.
+func (s *usageServer) allowancesUnder(prefix string, limit int, pause func() error) (rows []*metastorepb.PrefixAllowance, _ error) {
+	all, err := s.member.Protection.Allowances(s.backend, pause)
+	for _, a := range all {
+		if strings.HasPrefix(a.Prefix, prefix) || strings.HasPrefix(prefix, a.Prefix) {
+			rows = append(rows, &metastorepb.PrefixAllowance{
+				Prefix:      usage.Printable(a.Prefix),
+				Remainder:   a.IsRemainder,
+				LiveBytes:   a.LiveBytes,
+				GrowthBytes: a.GrowthBytes,
+			})
+		}
+	}
+	return rows[:min(len(rows), limit)], err
 }
 
 func (v usageViewer) mayReadPrefix(prefix string) bool {

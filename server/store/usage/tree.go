@@ -5,8 +5,6 @@ package usage
 
 import (
 	"bytes"
-	"slices"
-	"strings"
 )
 
 const (
@@ -41,18 +39,10 @@ type Node struct {
 	Totals
 	// Children lists, in key order, the prefixes one level deeper that are large enough to matter.
 	Children []*Node
-}
-
-// Child returns the child with a prefix, or nil. n may be nil.
-func (n *Node) Child(prefix string) *Node {
-	if n == nil {
-		return nil
-	}
-	i, ok := slices.BinarySearchFunc(n.Children, prefix, func(c *Node, prefix string) int { return strings.Compare(c.Prefix, prefix) })
-	if !ok {
-		return nil
-	}
-	return n.Children[i]
+	// ChildCount also counts the children that are too small to be listed.
+	ChildCount int
+	// DirectLiveBytes is the part of LiveBytes that is under no child.
+	DirectLiveBytes int64
 }
 
 // Builder builds a tree from keys in ascending order.
@@ -66,8 +56,7 @@ type Builder struct {
 
 type openPrefix struct {
 	length int
-	Totals
-	children []*Node
+	Node
 }
 
 // NewBuilder returns a Builder for a store of about the given size.
@@ -88,15 +77,20 @@ func (b *Builder) Add(key []byte, t Totals) {
 		b.path = append(b.path, key[len(b.path):len(b.path)+i+1]...)
 		b.open = append(b.open, openPrefix{length: len(b.path)})
 	}
-	b.open[len(b.open)-1].Add(t)
+	last := &b.open[len(b.open)-1]
+	last.Add(t)
+	last.DirectLiveBytes += t.LiveBytes
 }
 
 func (b *Builder) closePrefix() {
 	last := &b.open[len(b.open)-1]
 	parent := &b.open[len(b.open)-2]
 	parent.Add(last.Totals)
+	parent.ChildCount++
 	if last.Bytes() >= b.minBytes || last.Keys >= b.minKeys {
-		parent.children = append(parent.children, &Node{Prefix: string(b.path), Totals: last.Totals, Children: last.children})
+		child := last.Node
+		child.Prefix = string(b.path)
+		parent.Children = append(parent.Children, &child)
 	}
 	b.open = b.open[:len(b.open)-1]
 	b.path = b.path[:parent.length]
@@ -107,5 +101,5 @@ func (b *Builder) Finish() *Node {
 	for len(b.open) > 1 {
 		b.closePrefix()
 	}
-	return &Node{Totals: b.open[0].Totals, Children: b.open[0].children}
+	return new(b.open[0].Node)
 }

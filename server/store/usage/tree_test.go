@@ -39,7 +39,7 @@ func TestTreeHasEveryLargePrefixWithExactTotals(t *testing.T) {
 		}
 		delete(want, n.Prefix)
 		for _, c := range n.Children {
-			check(n.Child(c.Prefix))
+			check(c)
 		}
 	}
 	check(b.Finish())

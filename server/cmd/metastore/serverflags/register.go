@@ -42,8 +42,8 @@ func markedAsOwn(register func(*pflag.FlagSet)) func(*pflag.FlagSet) {
 func (f *Flags) registerMetaStoreFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	RegisterStorageEngineFlag(fs, &c.StorageEngine)
-	fs.BoolVar(&c.QuotaProtection, "quota-protection", false, "Near a quota, refuse new keys and growth only under the prefix "+
-		"that has grown, compact history early, and disarm NOSPACE when space is free.")
+	fs.BoolVar(&c.QuotaProtection, "quota-protection", false, "Near a quota, refuse new keys and growth only under the largest "+
+		"prefixes, compact history early, and disarm NOSPACE when space is free.")
 	fs.StringVar(&c.KeyspaceDomain, "keyspace-domain", "", "Comma-separated list of DNS domains for keyspace routing: "+
 		"NAME.DOMAIN routes to the keyspace NAME.")
 	fs.StringVar(&c.DefaultKeyspaceHosts, "default-keyspace-hosts", "", "Comma-separated list of the hosts (names, "+
