@@ -22,9 +22,11 @@ const (
 func (n *Node) runAutoDefrag(ctx context.Context) {
 	tick := time.NewTicker(autoDefragInterval)
 	defer tick.Stop()
-	var lastTotalBytes int64
+	var unreclaimedBytes int64
 	for n.waitForTick(ctx, tick) {
-		if !needsAutoDefrag(n.firstGroupDriver.Machine().Size(), n.cfg.QuotaBackendBytes, lastTotalBytes) {
+		before := n.firstGroupDriver.Machine().Size()
+		unreclaimedBytes = min(unreclaimedBytes, before.TotalBytes-before.UsedBytes)
+		if !needsAutoDefrag(before, n.cfg.QuotaBackendBytes, unreclaimedBytes) {
 			continue
 		}
 		done := make(chan error, 1)
@@ -42,7 +44,9 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 			}
 		}
 		tick.Reset(autoDefragInterval)
-		lastTotalBytes = n.firstGroupDriver.Machine().Size().TotalBytes
+		after := n.firstGroupDriver.Machine().Size()
+		// Data that was deleted during the defragmentation can still be reclaimed.
+		unreclaimedBytes = max(after.TotalBytes-max(before.UsedBytes, after.UsedBytes), 0)
 	}
 }
 
@@ -66,9 +70,9 @@ func (n *Node) autoDefrag(ctx context.Context) error {
 // threshold is a quarter of the quota. It drops to an eighth when the total size nears the quota, because
 // unused space would otherwise trigger etcd's Prometheus alert for a full database.
 //
-// lastTotalBytes is the total size after the previous defragmentation. The total must have grown since then,
+// unreclaimedBytes is the unused space that the previous defragmentation left. There must be more by now,
 // or another attempt would reclaim nothing.
-func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, lastTotalBytes int64) bool {
+func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, unreclaimedBytes int64) bool {
 	if quotaBytes <= 0 {
 		quotaBytes = sizing.DefaultQuotaBytes
 	}
@@ -76,5 +80,6 @@ func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, lastTotalBytes int64) b
 	if size.TotalBytes > quotaBytes/10*9 {
 		threshold = quotaBytes / 8
 	}
-	return size.TotalBytes-size.UsedBytes > threshold && size.TotalBytes > lastTotalBytes+threshold/2
+	unused := size.TotalBytes - size.UsedBytes
+	return unused > threshold && unused > unreclaimedBytes+threshold/2
 }

@@ -17,8 +17,9 @@ func TestNeedsAutoDefrag(t *testing.T) {
 		{name: "little is unused of a full store", total: 100, used: 88, quota: 100},
 		{name: "the total nears the quota", total: 93, used: 80, quota: 100, want: true},
 		{name: "much is unused", total: 100, used: 70, quota: 100, want: true},
-		{name: "much, but that was no use the last time", total: 100, used: 70, quota: 100, left: 95},
-		{name: "more has come since", total: 110, used: 70, quota: 100, left: 95, want: true},
+		{name: "much, but that was no use the last time", total: 100, used: 70, quota: 100, left: 25},
+		{name: "more has come since", total: 110, used: 70, quota: 100, left: 25, want: true},
+		{name: "a second shrink, without growth", total: 60, used: 10, quota: 100, left: 25, want: true},
 		{name: "the default quota", total: 1 << 30, used: 700 << 20},
 		{name: "no quota", total: 3 << 30, used: 1 << 30, quota: -1, want: true},
 	} {
