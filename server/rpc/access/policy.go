@@ -11,7 +11,9 @@ import (
 	"cmp"
 	"crypto/x509"
 	"math"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/time/rate"
 
@@ -50,6 +52,12 @@ type Policy struct {
 	requestLimiter, streamMessageLimiter, responseSizeLimiter *rate.Limiter
 	// replicaControlLimiter is for ReserveReplicaControlToken. It is nil if requestLimiter is.
 	replicaControlLimiter *rate.Limiter
+	// overtakeLimiter limits the small requests that overtake large ones. It is nil if requestLimiter is.
+	overtakeLimiter *rate.Limiter
+
+	queueMu sync.Mutex
+	// largeWaitsUntil is when the last delayed large request is due. It is guarded by queueMu.
+	largeWaitsUntil time.Time
 
 	caTracker *CATracker
 	// clientCAPool holds the keyspace's own client CAs. It is nil if the member's CA bundle applies.
@@ -68,6 +76,7 @@ func NewPolicy(info *state.KeyspaceInfo, membersQuota int64, tracker *CATracker)
 	r.MaxWatchers = cmp.Or(r.MaxWatchers, defaultMaxWatchers)
 	if n := r.RequestsPerSecond; n > 0 {
 		r.requestLimiter = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
+		r.overtakeLimiter = rate.NewLimiter(rate.Limit(n)/2, int(max(n/4, 1)))
 		r.streamMessageLimiter = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
 		r.responseSizeLimiter = rate.NewLimiter(rate.Limit(n), int(min(n, math.MaxInt32)*responseBurstSeconds))
 		r.replicaControlLimiter = rate.NewLimiter(rate.Limit(max(n, minReplicaControlRate)), minReplicaControlRate)

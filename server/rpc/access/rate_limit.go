@@ -26,6 +26,10 @@ const (
 
 // ReserveRequestTokens takes the rate limit tokens for a request and returns how long the request must wait. If the
 // wait would exceed maxThrottleDelay, it returns etcd's "too many requests" error.
+//
+// While large requests wait, small ones overtake them, at up to half of the rate. They still take their tokens, which
+// delays the requests that arrive later, so the total rate holds. One large request may always wait, or else a flood
+// of small ones would keep the queue too full for any.
 func (r *Policy) ReserveRequestTokens(sizeBytes int) (tokens int, wait time.Duration, err error) {
 	if r.requestLimiter == nil {
 		return 0, 0, nil
@@ -35,9 +39,24 @@ func (r *Policy) ReserveRequestTokens(sizeBytes int) (tokens int, wait time.Dura
 	for left := tokens; left > 0; left -= r.requestLimiter.Burst() {
 		wait = r.requestLimiter.ReserveN(now, min(left, r.requestLimiter.Burst())).DelayFrom(now)
 	}
-	if wait > maxThrottleDelay {
+	if wait == 0 {
+		return tokens, 0, nil
+	}
+	r.queueMu.Lock()
+	defer r.queueMu.Unlock()
+	isLarge := sizeBytes >= BytesPerRateLimitToken
+	isBehindLarge := now.Before(r.largeWaitsUntil)
+	switch {
+	case !isLarge && isBehindLarge && r.overtakeLimiter.AllowN(now, 1):
+		return tokens, 0, nil
+	case isLarge && !isBehindLarge:
+		wait = min(wait, maxThrottleDelay)
+	case wait > maxThrottleDelay:
 		r.RefundRequestTokens(tokens)
 		return 0, 0, rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	if until := now.Add(wait); isLarge && until.After(r.largeWaitsUntil) {
+		r.largeWaitsUntil = until
 	}
 	return tokens, wait, nil
 }
