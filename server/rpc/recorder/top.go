@@ -85,5 +85,11 @@ func mainKey(request, response any) (key []byte, isWrite bool) {
 		}
 		return !isWrite
 	})
+	if _, isTxn := response.(*pb.TxnResponse); isTxn && !isWrite {
+		// A write whose comparison failed has gone through Raft too, and a conflict loop consists of those.
+		if attemptedKey, canWrite := mainKey(request, nil); canWrite {
+			return attemptedKey, true
+		}
+	}
 	return key, isWrite
 }
