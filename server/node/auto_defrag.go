@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -10,7 +11,11 @@ import (
 
 const (
 	// autoDefragInterval is how often a member checks whether its storage engines need defragmentation.
-	autoDefragInterval = 5 * time.Second
+	autoDefragInterval = time.Second
+	// autoDefragRestFactor keeps a member from defragmenting for more than a fifth of the time.
+	autoDefragRestFactor = 4
+	// minUncertainBytes is the smallest error in the used size that is worth a defragmentation.
+	minUncertainBytes = 256 << 10
 	// autoDefragRetryInterval is the delay after a failed defragmentation, for example because the disk was
 	// full.
 	autoDefragRetryInterval = time.Minute
@@ -24,11 +29,13 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 	defer tick.Stop()
 	var unreclaimedBytes int64
 	for n.waitForTick(ctx, tick) {
+		tick.Reset(autoDefragInterval)
 		before := n.firstGroupDriver.Machine().Size()
 		unreclaimedBytes = min(unreclaimedBytes, before.TotalBytes-before.UsedBytes)
 		if !needsAutoDefrag(before, n.cfg.QuotaBackendBytes, unreclaimedBytes) {
 			continue
 		}
+		began := time.Now()
 		done := make(chan error, 1)
 		// Defragment in a goroutine, so that shutdown does not have to wait. The goroutine exits at the
 		// latest when the storage engines are closed.
@@ -43,7 +50,7 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 				continue
 			}
 		}
-		tick.Reset(autoDefragInterval)
+		tick.Reset(max(autoDefragInterval, autoDefragRestFactor*time.Since(began)))
 		after := n.firstGroupDriver.Machine().Size()
 		// Data that was deleted during the defragmentation can still be reclaimed.
 		unreclaimedBytes = max(after.TotalBytes-max(before.UsedBytes, after.UsedBytes), 0)
@@ -73,6 +80,9 @@ func (n *Node) autoDefrag(ctx context.Context) error {
 // unreclaimedBytes is the unused space that the previous defragmentation left. There must be more by now,
 // or another attempt would reclaim nothing.
 func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, unreclaimedBytes int64) bool {
+	if quotaBytes >= 0 && isUsedSizeTooUncertain(size, cmp.Or(quotaBytes, sizing.DefaultQuotaBytes)) {
+		return true
+	}
 	if quotaBytes <= 0 {
 		quotaBytes = sizing.DefaultQuotaBytes
 	}
@@ -82,4 +92,12 @@ func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, unreclaimedBytes int64)
 	}
 	unused := size.TotalBytes - size.UsedBytes
 	return unused > threshold && unused > unreclaimedBytes+threshold/2
+}
+
+// isUsedSizeTooUncertain reports whether the used size may be wrong by a third of the free quota. Rewriting the files is
+// the one exact measurement, and this way only a store near its quota pays for it. Sampling how well the live rows
+// compress would cost CPU time in every store, and a scan at every start.
+func isUsedSizeTooUncertain(size engine.SpaceUsage, quotaBytes int64) bool {
+	tolerance := max((quotaBytes-size.UsedBytes)/3, quotaBytes/50, minUncertainBytes)
+	return max(size.OverstatedBytes, size.UnderstatedBytes) > tolerance
 }

@@ -54,6 +54,8 @@ func (e *sizeAggregatingEngine) Size(rowBytes int64) engine.SpaceUsage {
 func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
 	sum := engine.SpaceUsage{
 		TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes,
+		OverstatedBytes:        a.OverstatedBytes + b.OverstatedBytes,
+		UnderstatedBytes:       a.UnderstatedBytes + b.UnderstatedBytes,
 		QuotaExemptUnusedBytes: a.QuotaExemptUnusedBytes + b.QuotaExemptUnusedBytes,
 	}
 	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) {
@@ -126,9 +128,9 @@ func (k keyspaceRegistry) GroupStatus() []raftgroup.GroupStatus {
 	return all
 }
 
-// sortByUnusedBytes sorts groups by unused space, in descending order.
+// sortByUnusedBytes sorts groups by the space that may be unused, in descending order.
 func sortByUnusedBytes(all []groupSize) {
 	slices.SortStableFunc(all, func(a, b groupSize) int {
-		return cmp.Compare(b.TotalBytes-b.UsedBytes, a.TotalBytes-a.UsedBytes)
+		return cmp.Compare(b.TotalBytes-b.UsedBytes+b.OverstatedBytes, a.TotalBytes-a.UsedBytes+a.OverstatedBytes)
 	})
 }

@@ -106,10 +106,13 @@ func (m *Manager) scan(q quota, pause func() error) (_ measurement, all []scanne
 	// A row takes at most its own size, and its part of the engine's overhead.
 	atMost := func(bytes int64) float64 { return q.share(bytes) * max(storedPerRowByte, 1) }
 	used := max(q.share(size.QuotaUsageBytes())-atMost(compactedBytes), 0)
+	overstated := q.share(size.OverstatedBytes)
+	leastLive := max(q.share(size.UsedBytes)-overstated-atMost(rowBytes-root.LiveBytes), 0)
 	return measurement{
+		overstated: overstated,
 		quotaBytes: q.bytes,
 		used:       used,
-		live:       q.share(root.LiveBytes) * storedPerRowByte,
+		live:       min(q.share(root.LiveBytes)*storedPerRowByte, leastLive+maxLiveErrorShare),
 		history:    min(atMost(historyBytes), used),
 		root:       root,
 	}, all, nil

@@ -23,6 +23,9 @@ const (
 	toleranceBytes = 1024
 	toleranceShare = 0.09
 
+	// maxLiveErrorShare is the most by which the estimate of the live data may exceed its lower bound.
+	maxLiveErrorShare = 0.05
+
 	// compactShare is the lowest usage at which history is compacted.
 	compactShare = 0.85
 	// disarmShare is the highest usage at which NOSPACE is disarmed.
@@ -36,6 +39,8 @@ type measurement struct {
 	quotaBytes int64
 	// used is what counts toward the quota, except for rows that a compaction is already removing.
 	used float64
+	// overstated is the part of used that an automatic defragmentation may find to be free.
+	overstated float64
 	// The engine does not say how well each part compresses. live assumes that all rows compress alike, and history is
 	// the most that a compaction could free. Compactions keep the history, and with it the error, below the free space.
 	live, history float64
@@ -77,7 +82,7 @@ type verdict struct {
 var initialVerdict = &verdict{compactAt: compactShare}
 
 func newVerdict(m measurement) *verdict {
-	fixed := m.used - m.history
+	fixed := m.used - m.history - m.overstated
 	v := &verdict{
 		measurement: m,
 		resources:   findResources(m.root),

@@ -68,6 +68,9 @@ type SpaceUsage struct {
 	// TotalBytes is the engine's size on disk, or in memory for an in-memory engine. UsedBytes is the part of
 	// TotalBytes that live rows occupy, which is roughly the size after Defragment.
 	TotalBytes, UsedBytes int64
+	// OverstatedBytes and UnderstatedBytes are the most by which UsedBytes can be wrong, because the engine does not
+	// know how well the deleted rows in its files have compressed. Defragment removes that uncertainty.
+	OverstatedBytes, UnderstatedBytes int64
 	// QuotaExemptUnusedBytes is the maximum amount of allocated but unused space that does not count toward
 	// the quota. The engine eventually reclaims such space without defragmentation.
 	QuotaExemptUnusedBytes int64

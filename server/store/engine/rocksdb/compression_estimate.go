@@ -33,6 +33,14 @@ func newCompressionEstimate(tables []tableSize) compressionEstimate {
 	return tables
 }
 
+// savedBytes returns how much smaller all files are than their rows.
+func (c compressionEstimate) savedBytes() int64 {
+	if len(c) == 0 {
+		return 0
+	}
+	return c[len(c)-1].rawBytes - c[len(c)-1].storedBytes
+}
+
 // storedBytes returns the disk space for rawBytes of live rows. Rows beyond those in the files count in full.
 func (c compressionEstimate) storedBytes(rawBytes int64) int64 {
 	i, _ := slices.BinarySearchFunc(c, rawBytes, func(t tableSize, n int64) int { return cmp.Compare(t.rawBytes, n) })

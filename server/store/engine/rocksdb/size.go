@@ -33,9 +33,15 @@ func (m sizeStats) toSpaceUsage(rowBytes int64) engine.SpaceUsage {
 	total := m.sstFileBytes + m.memtableBytes
 	uncompressed := min(rowBytes, m.revisionMemtableBytes)
 	used := m.nonRevisionColumnFamilyBytes + uncompressed + m.compression.storedBytes(rowBytes-uncompressed)
+	used = min(total, used)
+	// At best, all that compression has saved is due to the live rows, and at worst, none of it.
+	highest := m.nonRevisionColumnFamilyBytes + rowBytes
+	lowest := m.nonRevisionColumnFamilyBytes + max(rowBytes-m.compression.savedBytes(), 0)
 	return engine.SpaceUsage{
-		TotalBytes: total,
-		UsedBytes:  min(total, used),
+		TotalBytes:       total,
+		UsedBytes:        used,
+		OverstatedBytes:  max(used-lowest, 0),
+		UnderstatedBytes: max(min(total, highest)-used, 0),
 		// Unused space is exempt from the quota up to a third of the available disk space, because each byte
 		// is stored up to three times: in the Raft WAL, in an SST file, and in a compaction's output.
 		// Memtables reduce the available space, because they have yet to be flushed.

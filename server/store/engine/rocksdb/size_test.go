@@ -31,14 +31,14 @@ func TestSizeIsMeasuredOnceASecond(t *testing.T) {
 			t.Errorf("got %+v after %d measurements, want %+v after %d", got, times, want, wantMeasured)
 		}
 	}
-	check(1, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 100})
+	check(1, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, OverstatedBytes: 30, UnderstatedBytes: 30, QuotaExemptUnusedBytes: 100})
 	c.bytesSinceMeasurement.Add(10)
 	now = now.Add(sizeCacheTTL)
-	check(1, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 55, QuotaExemptUnusedBytes: 93})
+	check(1, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 55, OverstatedBytes: 35, UnderstatedBytes: 25, QuotaExemptUnusedBytes: 93})
 	now = now.Add(1)
-	check(2, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 100})
+	check(2, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, OverstatedBytes: 30, UnderstatedBytes: 30, QuotaExemptUnusedBytes: 100})
 	c.invalidate()
-	check(3, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, QuotaExemptUnusedBytes: 100})
+	check(3, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, OverstatedBytes: 30, UnderstatedBytes: 30, QuotaExemptUnusedBytes: 100})
 }
 
 func TestUsedBytesFollowLessCompressibleValues(t *testing.T) {
