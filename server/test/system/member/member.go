@@ -65,7 +65,8 @@ type Member struct {
 	exited chan struct{}
 }
 
-// New configures a single-member cluster without starting it. The member is killed when the test ends.
+// New configures a single-member cluster without starting it. The member is killed when the test ends, and
+// the test fails if the member has reported a data race.
 func New(t *testing.T, name, engine string) *Member {
 	t.Helper()
 	m := &Member{
@@ -76,6 +77,10 @@ func New(t *testing.T, name, engine string) *Member {
 	m.InitialCluster = name + "=http://" + m.PeerAddr
 	t.Cleanup(func() {
 		m.Kill()
+		// The race detector also sets the exit code, but a killed process has none.
+		if report := m.Output.firstRaceReport(); report != "" {
+			t.Errorf("%s has a data race:\n%s", name, report)
+		}
 		if t.Failed() {
 			t.Logf("output of %s:\n%s", name, LastLines(m.Output.String(), 60))
 		}

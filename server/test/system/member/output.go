@@ -24,6 +24,17 @@ func (o *Output) String() string {
 	return o.buf.String()
 }
 
+// firstRaceReport returns the race detector's first report in the output, or "" if there is none.
+func (o *Output) firstRaceReport() string {
+	const header, footer = "WARNING: DATA RACE", "=================="
+	_, rest, found := strings.Cut(o.String(), header)
+	if !found {
+		return ""
+	}
+	report, _, _ := strings.Cut(rest, footer)
+	return header + report
+}
+
 // LastLines returns the last lines of s.
 func LastLines(s string, lines int) string {
 	all := strings.Split(s, "\n")
