@@ -90,7 +90,7 @@ func TestDocumentedValuesRender(t *testing.T) {
 // TestDocumentedCommandsExist checks that the make targets and repository files in documented commands exist.
 // TestDocumentedCommandsAreRun checks that other tests run them.
 func TestDocumentedCommandsExist(t *testing.T) {
-	makefile := readFile(t, "Makefile")
+	makefile := readMakefiles(t)
 	for _, b := range codeBlocks(t, "sh") {
 		if b.page == "docs/install/kubeadm.md" {
 			continue // has shell functions and loops, and make test-kubeadm runs every block
@@ -112,6 +112,18 @@ func TestDocumentedCommandsExist(t *testing.T) {
 			}
 		}
 	}
+}
+
+// readMakefiles returns the text of the Makefile and of the files that it includes.
+func readMakefiles(t *testing.T) string {
+	t.Helper()
+	texts := []string{readFile(t, "Makefile")}
+	for line := range strings.Lines(texts[0]) {
+		if file, ok := strings.CutPrefix(line, "include "); ok {
+			texts = append(texts, readFile(t, strings.TrimSpace(file)))
+		}
+	}
+	return strings.Join(texts, "\n")
 }
 
 // wantPathsExist checks that the paths in a command exist in the repository.
@@ -142,7 +154,7 @@ var (
 // TestDocumentedNamesExist checks that the names in code spans exist: fields, flags, make targets, files and
 // directories. It also checks the environment variables.
 func TestDocumentedNamesExist(t *testing.T) {
-	makefile := readFile(t, "Makefile")
+	makefile := readMakefiles(t)
 	flags := readFile(t, "docs", "reference", "commands.md") + // generated from the binaries
 		"--server-side --force-conflicts --take-ownership --etcd-servers" // flags of kubectl, Helm and kube-apiserver
 	schemas := crdSchemas(t)

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// prefixes lists the name prefixes of those variables. The Makefile reads the file too, for scripts and benchmarks.
+// prefixes lists the name prefixes of those variables. Make reads the file too, for scripts and benchmarks.
 //
 //go:embed prefixes.txt
 var prefixes string

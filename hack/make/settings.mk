@@ -1,0 +1,63 @@
+# The environment, tool paths and compiler flags that all targets share.
+
+# Recipes do not inherit the variables that point servers and clients at the user's own systems, unless
+# they are set on make's command line. `make run` does, and a kubeconfig's credential plugin may need AWS_*.
+INHERITED := ETCD_STORAGE_ENGINE $(if $(filter kubeconfig,$(CLUSTER)),AWS_%)
+USER_ENV  := $(filter-out $(INHERITED),$(filter $(addsuffix %,$(shell cat hack/test/userenv/prefixes.txt 2>/dev/null)),$(.VARIABLES)))
+$(foreach name,$(USER_ENV),$(if $(filter environment,$(origin $(name))), \
+  $(eval unexport $(name)) $(eval run: export $(name) := $$(value $(name)))))
+
+TOOLS          := $(METASTORE_CACHE)/tools
+CONTROLLER_GEN := $(TOOLS)/controller-gen
+KUBECONFORM    := $(TOOLS)/kubeconform
+PROMTOOL       := $(TOOLS)/promtool
+GOTESTSUM      := $(TOOLS)/gotestsum
+GOLANGCI_LINT  := $(TOOLS)/golangci-lint
+S3_SERVER      := $(TOOLS)/versitygw
+ENVTEST        := $(METASTORE_CACHE)/envtest
+KREW           := $(TOOLS)/krew
+BARE_SYSTEM    := $(METASTORE_CACHE)/bare-system
+RELEASED_DIR    := $(METASTORE_CACHE)/released/$(RELEASED)/static
+RELEASED_SERVER := $(RELEASED_DIR)/metastore
+BUILD_RELEASED   = $(WITH_ROCKSDB) ROCKSDB_TAGS='$(ROCKSDB_TAGS)' GO_TAGS='$(GO_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)' hack/test/released.sh $(RELEASED) $(RELEASED_DIR)
+LINT           := env GOLANGCI_LINT_CACHE=$(METASTORE_CACHE)/golangci $(GOLANGCI_LINT) run
+STAGE          := hack/build/stage.sh
+# GO_TEST runs go test and lists the skipped tests with their reasons. go vet runs in `make verify`.
+GO_TEST        := $(GOTESTSUM) --format standard-quiet -- -vet=off
+
+# hack/build/rocksdb.sh supplies the cgo flags in place of grocksdb's own. A static binary needs the pure Go
+# resolver. Tests and builds use the same tags and cgo flags, so that they share Go's build cache.
+GO_TAGS      := netgo,osusergo
+ROCKSDB_TAGS := rocksdb,grocksdb_no_link,$(GO_TAGS)
+WITH_ROCKSDB := hack/build/rocksdb.sh
+STATIC_LINK  := -static -Wl,--gc-sections -lsnappy -lz -lbz2 -llz4 -lzstd
+STATIC_FLAGS := -s -w -linkmode=external -extldflags "$(STATIC_LINK)"
+export STATIC_LINK
+
+# Binaries and tests are linked without debug information. Not generating it saves an eighth of the
+# compile time.
+NO_DWARF := -gcflags=all=-dwarf=false
+override GOFLAGS := $(NO_DWARF) $(filter-out $(NO_DWARF),$(or $(GOFLAGS),$(shell go env GOFLAGS 2>/dev/null)))
+CGO_CFLAGS   ?= -O2
+CGO_CXXFLAGS ?= -O2
+export GOFLAGS CGO_CFLAGS CGO_CXXFLAGS
+
+# `make run` and `make test` use RocksDB if it is available. FIND_ROCKSDB detects it for a sub-make,
+# and ROCKSDB=none disables it. All other targets require RocksDB.
+FIND_ROCKSDB = ROCKSDB=$(or $(filter none,$(ROCKSDB)),$$(hack/build/find-rocksdb.sh --or-none))
+ifeq ($(ROCKSDB),none)
+WITH_ENGINES := env CGO_ENABLED=0
+ENGINE_TAGS  := $(GO_TAGS)
+ENGINES      := the memory engine
+else
+WITH_ENGINES := $(WITH_ROCKSDB)
+ENGINE_TAGS  := $(ROCKSDB_TAGS)
+ENGINES      := the memory engine and RocksDB $(ROCKSDB)
+endif
+
+# `make image ARCH=arm64` cross-compiles binaries and images for arm64 on amd64, and vice versa. The
+# names of cross-compiled files end with the architecture.
+HOST_ARCH := $(if $(filter aarch64 arm64,$(shell uname -m)),arm64,amd64)
+ARCH      := $(HOST_ARCH)
+FOR_ARCH   = hack/build/for-arch.sh $(ARCH)
+ARCH_SUFFIX    = $(if $(filter-out $(HOST_ARCH),$(ARCH)),-$(ARCH))

@@ -1,0 +1,83 @@
+# The stages of `make test`, and the other suites that need no Kubernetes cluster.
+
+##@ Test suites
+
+# This timeout only catches a test package that hangs. Each wait in a test has its own timeout.
+TEST_FLAGS ?= -timeout 30m
+# Many tests wait for timers or for other processes, so run more packages in parallel than there are
+# CPUs.
+TEST_PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)'
+RUN_TESTS      = $(WITH_ENVTEST) SPEC_PROCESSES=4 $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
+SOAK_TESTS    := ^TestSoak
+QUICK_TESTS    = $(RUN_TESTS) -skip '$(if $(SOAK),,$(SOAK_TESTS)|)$(S3_TESTS)'
+# go test starts packages in the order given, so the slowest ones come first.
+COMMAND_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
+SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup \
+  $$(go list ./server/... ./hack/... | grep -vE '/(server/test/system|server/cmd/metastore|hack|hack/test/install)$$')
+
+.PHONY: test-stages
+test-stages: test-tools $(GOTESTSUM)
+	@echo 'With an empty build cache, the first results appear after a few minutes of compiling.'
+	@$(STAGE) 'test: all packages, with $(strip $(ENGINES))' $(QUICK_TESTS) $(COMMAND_PACKAGES) $(SERVER_PACKAGES)
+	@$(STAGE) 'test: a build without RocksDB' env CGO_ENABLED=0 $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/store/engine/rocksdb
+
+.PHONY: test-server
+test-server: packages $(GOTESTSUM)
+	@$(STAGE) 'test: server and repository' $(QUICK_TESTS) $(SERVER_PACKAGES)
+
+.PHONY: test-programs
+test-programs: packages test-tools $(GOTESTSUM)
+	@$(STAGE) 'test: commands, CRDs and operator' $(QUICK_TESTS) $(COMMAND_PACKAGES)
+
+.PHONY: test-one-stage
+test-one-stage:
+	@$(WITH_ENVTEST) $(WITH_ENGINES) go test -vet=off -tags $(ENGINE_TAGS) $(TEST_FLAGS) -count=1 -v \
+	  $(if $(TEST),-run '^$(subst /,$$/^,$(TEST))$$') $(PACKAGE) $(if $(SPEC),-args -ginkgo.focus='$(SPEC)')
+
+.PHONY: test-soak
+test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... tests, which use more seeds and more data and cover the operator's rare paths
+	@hack/build/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
+	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
+
+# A shallow clone lacks the released commit, so it skips the upgrade test.
+.PHONY: test-system
+test-system: ## run the installation tests, short versions of faults, overload, large and upgrade-test, and backup tests against a real S3 server
+	@hack/build/report.sh $(MAKE) test-system-stages
+
+.PHONY: test-system-stages
+test-system-stages: test-packages $(GOTESTSUM) $(S3_SERVER)
+	@git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null && $(MAKE) $(RELEASED_SERVER) || [ $$? = 128 ] || exit 1
+	@hack/test/beside.sh '$(MAKE) test-install' "hack/test/beside.sh '$(MAKE) test-s3' '$(MAKE) test-members'"
+
+# test-install tests the charts, CRDs and documentation with helm and kubectl. It is part of
+# test-system rather than test, because its tools take minutes to build.
+.PHONY: test-install
+test-install: install-test-tools $(GOTESTSUM)
+	@$(STAGE) 'test: charts, CRDs and documentation' $(INSTALL_TESTS) -skip '$(RELEASE_TESTS)'
+INSTALL_TESTS = $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
+RELEASE_TESTS := ^TestRelease
+
+.PHONY: test-s3
+test-s3: packages $(GOTESTSUM) $(S3_SERVER)
+	@$(STAGE) 'test: backups to S3' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(S3_TESTS)' ./server/cmd/metastore
+# `make test` skips these tests, because they need an S3 server that takes minutes to build.
+S3_TESTS := TestBackup.*S3
+
+.PHONY: test-members
+test-members: test-packages kube-assets $(GOTESTSUM)
+	@$(STAGE) 'test: clusters under fault injection' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 ./server/test/system/... \
+	  -upgrade.from="$$(ls $(RELEASED_SERVER) 2>/dev/null)"
+
+.PHONY: race
+race: test-packages artifact-test-tools $(S3_SERVER) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
+	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m $(RACE)
+RACE ?= ./api/... ./hack/... ./operator/... ./server/...
+
+.PHONY: test-release
+test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, fuzz-short, conformance, demo-migration, upgrade-test and test-kubeadm
+	@hack/test/all.sh $(foreach target,test-artifacts test-rocksdb-versions fuzz-short conformance demo-migration upgrade-test test-kubeadm,'make $(target)')
+
+.PHONY: test-artifacts
+test-artifacts: artifact-test-tools $(GOTESTSUM) ## test the release's packages and licenses, the Dockerfile, and the dashboard in a browser
+	@$(STAGE) 'test: packages, Dockerfile and dashboard' $(INSTALL_TESTS) -count=1 -run '$(RELEASE_TESTS)'
