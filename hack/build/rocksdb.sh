@@ -37,7 +37,11 @@ read -r major minor patch <<<"$version"
 version=$major.$minor.$patch
 ((major * 100 + minor >= 708)) || unusable "RocksDB $version is too old (7.8 or newer is required)"
 
-has_library() { [ -e "$([ -n "$lib" ] && echo "$lib/$1" || "${compiler[@]}" "-print-file-name=$1")" ]; }
+has_library() {
+  local file=$lib/$1
+  [ -n "$lib" ] || file=$("${compiler[@]}" "-print-file-name=$1")
+  [ -e "$file" ]
+}
 ldflags=(${lib:+"-L$lib" "-Wl,-rpath,$lib"} -lrocksdb)
 if has_library librocksdb.so || has_library librocksdb.dylib; then
   : # a shared library records its own dependencies

@@ -33,7 +33,7 @@ read -ra images <<<"dist/metastore.tar dist/metastore-operator.tar ${MORE_IMAGES
 
 die() { echo "error: $*" >&2; exit 1; }
 [ $# -gt 0 ] || die "usage: with-cluster.sh COMMAND..."
-[ -n "${SERVER_IMAGE:-}" ] && [ -n "${OPERATOR_IMAGE:-}" ] || die "SERVER_IMAGE and OPERATOR_IMAGE are not set; run make demo or make e2e"
+[[ -n ${SERVER_IMAGE:-} && -n ${OPERATOR_IMAGE:-} ]] || die "SERVER_IMAGE and OPERATOR_IMAGE are not set; run make demo or make e2e"
 
 docker_is_running() { command -v docker >/dev/null && timeout 10 docker info >/dev/null 2>&1; }
 
@@ -103,12 +103,12 @@ clean_up() {
   trap - EXIT INT TERM
   [ -z "$child" ] || { kill "$child" && wait "$child"; } 2>/dev/null || true
   if [ -n "$started" ]; then
-    [ "${KEEP:-}" != 1 ] || { echo "left running (KEEP=1):"; "${kind}_hint"; exit $status; }
+    [ "${KEEP:-}" != 1 ] || { echo "left running (KEEP=1):"; "${kind}_hint"; exit "$status"; }
     echo "removing what this run created ($kind)"
     "${kind}_down" || { echo "left running:"; "${kind}_hint"; exit 1; }
   fi
   rm -f "$run_kubeconfig"
-  exit $status
+  exit "$status"
 }
 
 kind=$(choose)
@@ -131,4 +131,4 @@ status=0
 wait "$child" || status=$?
 child=
 [ "$kind" != local ] || [ -z "${STORE:-}" ] || hack/cluster/kubernetes/cluster.sh store || status=1
-exit $status
+exit "$status"

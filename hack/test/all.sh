@@ -2,7 +2,7 @@
 # all.sh COMMAND... runs each shell command, even if an earlier one fails. It ends with the duration
 # and result of each, the slowest tests, and the failed tests. It fails if any command fails.
 set -uo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../.." || exit
 
 # hack/build/stage.sh writes the test durations and the failures here.
 TEST_TIMES=$(mktemp -d)

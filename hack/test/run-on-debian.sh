@@ -28,6 +28,7 @@ bin/metastore version | grep 'RocksDB Version: [0-9]'
 EOF_CHECK
 
 # Use new namespaces, so that all mounts and processes are cleaned up on exit.
+# shellcheck disable=SC2016 # The inner shell expands the script.
 unshare --mount --pid --fork --kill-child bash -euc '
   mount --bind -o ro "$(go env GOROOT)" "$0/usr/local/go"
   mount --bind -o ro "$(go env GOMODCACHE)" "$0/root/go/pkg/mod"

@@ -74,6 +74,7 @@ restore() {
 
 # copy_programs copies the programs out of a running container without following links, as Kubespray does.
 copy_programs() {
+  # shellcheck disable=SC2016 # The node's shell expands the script.
   run_script 1 'mkdir copied && cp -P /proc/$(pgrep -f "^etcd ")/root/usr/local/bin/etcd* copied
     copied/etcd -version && copied/etcdctl version && copied/etcdutl version'
 }

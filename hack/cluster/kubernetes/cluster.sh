@@ -81,7 +81,7 @@ down() {
   for n in $(seq 1 9); do
     [ ! -e "/run/netns/$(node_netns "$n")" ] || "$KUBE_DIR/node.sh" stop "$n"
   done
-  delete_netns $NET_PREFIX
+  delete_netns "$NET_PREFIX"
   rm -rf "$STATE"
 }
 
@@ -121,7 +121,7 @@ store() {
   local revision alarms
   revision=$(store_ctl get / --limit 1 --write-out fields | sed -n 's/^"Revision" : //p')
   store_hashes "$revision" >"$STATE/store-hashes"
-  [ "$(wc -l <"$STATE/store-hashes")" = "$STORE_MEMBERS" ] && [ "$(sort -u "$STATE/store-hashes" | wc -l)" = 1 ] ||
+  [[ $(wc -l <"$STATE/store-hashes") == "$STORE_MEMBERS" && $(sort -u "$STATE/store-hashes" | wc -l) == 1 ]] ||
     die "the control plane's datastore members have different hashes at revision $revision: $(paste -sd' ' "$STATE/store-hashes")"
   alarms=$(store_ctl alarm list)
   [ -z "$alarms" ] || die "the control plane's datastore has raised an alarm: $alarms"

@@ -7,16 +7,16 @@
 . "$(dirname "$0")/lib.sh"
 
 bridge_up() {
-  ip netns add $NET_PREFIX
-  ip -n $NET_PREFIX link set lo up
-  ip -n $NET_PREFIX link add br0 type bridge
-  ip -n $NET_PREFIX addr add $NODE_NET.1/24 dev br0
-  ip -n $NET_PREFIX link set br0 up
+  ip netns add "$NET_PREFIX"
+  ip -n "$NET_PREFIX" link set lo up
+  ip -n "$NET_PREFIX" link add br0 type bridge
+  ip -n "$NET_PREFIX" addr add $NODE_NET.1/24 dev br0
+  ip -n "$NET_PREFIX" link set br0 up
   local n
   for n in $(seq 1 "$NODES"); do
-    ip -n $NET_PREFIX route add "$POD_NET.$n.0/24" via "$NODE_NET.1$n"
+    ip -n "$NET_PREFIX" route add "$POD_NET.$n.0/24" via "$NODE_NET.1$n"
   done
-  ip -n $NET_PREFIX route add $SERVICE_NET.0.0/16 via $NODE_NET.11
+  ip -n "$NET_PREFIX" route add $SERVICE_NET.0.0/16 via $NODE_NET.11
 }
 
 plug() {
@@ -24,8 +24,8 @@ plug() {
   ns=$(node_netns "$n")
   ip netns add "$ns"
   ip -n "$ns" link set lo up
-  ip -n $NET_PREFIX link add "node$n" type veth peer name eth0 netns "$ns"
-  ip -n $NET_PREFIX link set "node$n" master br0 up
+  ip -n "$NET_PREFIX" link add "node$n" type veth peer name eth0 netns "$ns"
+  ip -n "$NET_PREFIX" link set "node$n" master br0 up
   ip -n "$ns" addr add "$NODE_NET.1$n/24" dev eth0
   ip -n "$ns" link set eth0 up
   ip -n "$ns" route add default via $NODE_NET.1
@@ -37,7 +37,7 @@ plug() {
 
 # unplug deletes the veth pair before killing the processes, so that no more packets leave the node.
 unplug() {
-  ip -n $NET_PREFIX link del "node$1" 2>/dev/null || true
+  ip -n "$NET_PREFIX" link del "node$1" 2>/dev/null || true
   delete_netns "$(node_netns "$1")"
 }
 
@@ -46,7 +46,7 @@ route_services() {
   local n
   n=$(running_nodes)
   n=${n%%$'\n'*}
-  [ -z "$n" ] || ip -n $NET_PREFIX route replace $SERVICE_NET.0.0/16 via "$NODE_NET.1$n"
+  [ -z "$n" ] || ip -n "$NET_PREFIX" route replace $SERVICE_NET.0.0/16 via "$NODE_NET.1$n"
 }
 
 case ${1:-} in
