@@ -103,7 +103,7 @@ format: $(GOLANGCI_LINT) ## format the Go code, and wrap lines that exceed 140 c
 WITHOUT_ROCKSDB = $(sort $(dir $(shell grep -rlE '^//go:build .*!rocksdb' --include=*.go .)))
 
 .PHONY: lint
-lint: packages $(GOLANGCI_LINT) ## check formatting, and run vet and the linters; unlike verify, this changes no files
+lint: lint-packages $(GOLANGCI_LINT) ## check formatting, and run shellcheck, vet and the Go linters; unlike verify, this changes no files
 	@$(STAGE) 'verify: format' hack/test/check.sh format
 	@$(STAGE) 'verify: scripts' hack/test/check.sh scripts
 	@$(STAGE) 'verify: vet and lint' $(WITH_ROCKSDB) $(LINT) --build-tags $(ROCKSDB_TAGS) ./...

@@ -30,6 +30,11 @@ static-packages: require-go
 test-packages: packages
 	@hack/build/apt.sh e2fsprogs iproute2 mount util-linux
 
+.PHONY: lint-packages
+lint-packages: packages
+	@command -v shellcheck >/dev/null || ! command -v apt-get >/dev/null || hack/build/apt.sh shellcheck
+	@command -v shellcheck >/dev/null || { echo 'error: shellcheck is not installed, or not on PATH (https://www.shellcheck.net)'; exit 1; }
+
 .PHONY: require-go
 require-go:
 	@command -v go >/dev/null || { echo 'error: Go is not installed, or not on PATH (https://go.dev/dl; see go.mod for the required version)'; exit 1; }

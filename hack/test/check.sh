@@ -13,13 +13,13 @@ check_format() {
   [ -z "$changed" ] || { printf 'gofmt would change:\n%s\n' "$changed"; return 1; }
 }
 
-check_scripts() {
-  local file
-  tracked '*.sh' .ci/run 'config/debian/p*' | while read -r file; do bash -n "$file"; done
-  if command -v shellcheck >/dev/null; then
-    tracked '*.sh' .ci/run 'config/debian/p*' | xargs shellcheck -x -S warning -e SC2164
-  fi
+# shell_scripts prints the files that are named *.sh or start with a shell's shebang line.
+shell_scripts() {
+  tracked '*.sh'
+  git grep --untracked -InE '^#!.*[/ ](ba)?sh( |$)' -- ':!*.sh' | sed -n 's/:1:#!.*//p'
 }
+
+check_scripts() { shell_scripts | xargs shellcheck; }
 
 check_tidy() {
   local module
