@@ -45,6 +45,11 @@ manifest: kube-assets ## render the operator as a single manifest, dist/metastor
 	@mkdir -p dist
 	@hack/release/manifest.sh dist/metastore.yaml
 
+.PHONY: govulncheck
+govulncheck: packages $(GOVULNCHECK) ## report known vulnerabilities in the Go code that the binaries call; needs the network unless VULN_DB= is a file:// URL
+	@$(WITH_ROCKSDB) $(GOVULNCHECK) -db '$(VULN_DB)' -tags $(ROCKSDB_TAGS) ./server/cmd/... ./operator/cmd/...
+VULN_DB ?= https://vuln.go.dev
+
 RELEASE_ENV = env RELEASE_URL='$(RELEASE_URL)' GO_TAGS='$(GO_TAGS)' ROCKSDB_TAGS='$(ROCKSDB_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)'
 
 .PHONY: release

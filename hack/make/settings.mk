@@ -16,6 +16,7 @@ GOLANGCI_LINT  := $(TOOLS)/golangci-lint
 S3_SERVER      := $(TOOLS)/versitygw
 ENVTEST        := $(METASTORE_CACHE)/envtest
 KREW           := $(TOOLS)/krew
+GOVULNCHECK    := $(TOOLS)/govulncheck
 BARE_SYSTEM    := $(METASTORE_CACHE)/bare-system
 RELEASED_DIR    := $(METASTORE_CACHE)/released/$(RELEASED)/static
 RELEASED_SERVER := $(RELEASED_DIR)/metastore

@@ -55,6 +55,12 @@ $(PROMTOOL):
 $(KREW): | require-go
 	@$(STAGE) 'tools: krew' env CGO_ENABLED=0 GOBIN=$(TOOLS) go install -tags $(GO_TAGS) sigs.k8s.io/krew/cmd/krew@v0.4.3
 
+# govulncheck is installed separately, because it would raise the golang.org/x versions of the other tools,
+# which then could not share compiled packages with the main module.
+$(GOVULNCHECK): hack/make/tools.mk | require-go
+	@$(STAGE) 'tools: govulncheck' env GOBIN=$(TOOLS) go install -tags $(GO_TAGS) golang.org/x/vuln/cmd/govulncheck@v1.11.0
+	@touch $@
+
 $(BARE_SYSTEM): hack/test/bare-system.sh
 	@$(STAGE) 'tools: a minimal Debian root file system' hack/test/bare-system.sh $@ '' systemd,systemd-sysv,passwd,sudo,git,gpgv
 
