@@ -77,6 +77,8 @@ QUANTITY_PATTERN := s/(pattern: ).*KMGTPE.*/\1^[+-]?([0-9]{1,64}([.][0-9]{0,64})
 # Kubernetes 1.34 and older accept any integer for the format int32, so this sed command adds its range.
 INT32_RANGE := s/^( *)format: int32$$/&\n\1maximum: 2147483647\n\1minimum: -2147483648/
 
+PROTO_FILES = $(patsubst server/rpc/%,%,$(sort $(wildcard server/rpc/metastorepb/*.proto)))
+
 .PHONY: generate
 generate: $(CONTROLLER_GEN) ## generate protobuf code, deepcopy functions, CRDs, RBAC, the chart's copies of CRDs, RBAC, alerts and dashboard, the reference pages for CRDs, conditions, commands and metrics, the images' CA bundle, and the copies of VERSION
 	@hack/generate/version.sh
@@ -87,7 +89,7 @@ generate: $(CONTROLLER_GEN) ## generate protobuf code, deepcopy functions, CRDs,
 	@rm -rf charts/metastore/files && mkdir -p charts/metastore/files/crds
 	@cp config/crd/bases/*.yaml charts/metastore/files/crds/
 	@cp config/rbac/role.yaml config/monitoring/pod_monitor.yaml config/monitoring/prometheus_rule.yaml config/monitoring/dashboard.json charts/metastore/files/
-	@go run -C hack/generate/protobuf -tags $(GO_TAGS) . $(CURDIR)/server/rpc metastorepb/top.proto metastorepb/upgrades.proto metastorepb/keyspaces.proto metastorepb/groups.proto metastorepb/changes.proto metastorepb/replicas.proto metastorepb/usage.proto
+	@go run -C hack/generate/protobuf -tags $(GO_TAGS) . $(CURDIR)/server/rpc $(PROTO_FILES)
 	@go run -tags $(GO_TAGS) ./hack/generate/apireference docs/reference/crds.md config/crd/bases/*.yaml
 	@go run -tags $(GO_TAGS) ./hack/generate/conditionreference docs/reference/conditions.md api/v1alpha1
 	@go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/generate/ ./server/cmd/metastore ./operator/cmd/...

@@ -18,6 +18,7 @@ import (
 	"github.com/bufbuild/protocompile"
 	"github.com/bufbuild/protocompile/protoutil"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/pluginpb"
 )
 
@@ -43,7 +44,7 @@ func generate(root string, files []string) error {
 	}
 	r := &pluginpb.CodeGeneratorRequest{FileToGenerate: files, Parameter: proto.String("paths=source_relative")}
 	for _, f := range compiled {
-		r.ProtoFile = append(r.ProtoFile, protoutil.ProtoFromFileDescriptor(f))
+		addWithImports(r, f)
 	}
 	for _, plugin := range []string{"protoc-gen-go", "protoc-gen-go-grpc"} {
 		if err := run(plugin, r, root); err != nil {
@@ -51,6 +52,21 @@ func generate(root string, files []string) error {
 		}
 	}
 	return nil
+}
+
+// addWithImports adds a file to the request, unless it is already there. Plugins require each file to follow
+// the files that it imports.
+func addWithImports(r *pluginpb.CodeGeneratorRequest, file protoreflect.FileDescriptor) {
+	for _, added := range r.ProtoFile {
+		if added.GetName() == file.Path() {
+			return
+		}
+	}
+	imports := file.Imports()
+	for i := range imports.Len() {
+		addWithImports(r, imports.Get(i).FileDescriptor)
+	}
+	r.ProtoFile = append(r.ProtoFile, protoutil.ProtoFromFileDescriptor(file))
 }
 
 // run sends the request to a protoc plugin, and writes the files that the plugin returns.
