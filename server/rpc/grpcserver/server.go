@@ -182,7 +182,7 @@ func (s *Server) Serve(l net.Listener) error {
 		nc, err := l.Accept()
 		if err == nil {
 			backoff = 0
-			s.connWaitGroup.Go(func() { s.serveConn(nc) })
+			s.startConn(nc)
 			continue
 		}
 		select {
@@ -212,6 +212,20 @@ func (s *Server) addListener(l net.Listener) bool {
 	}
 	s.listeners[l] = struct{}{}
 	return true
+}
+
+// startConn serves an accepted connection in the background, or closes it if the server is stopping. The lock
+// keeps connWaitGroup from growing once stop waits for it.
+func (s *Server) startConn(nc net.Conn) {
+	s.mu.Lock()
+	stopping := s.stopping
+	if !stopping {
+		s.connWaitGroup.Go(func() { s.serveConn(nc) })
+	}
+	s.mu.Unlock()
+	if stopping {
+		_ = nc.Close() // nothing was written, so the error does not matter
+	}
 }
 
 // serveConn performs the handshake on a new connection and serves it until it closes.

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -281,6 +282,53 @@ func TestStop(t *testing.T) {
 			t.Errorf("the handler heard %v", err)
 		}
 	})
+}
+
+// lateListener stops its server just before Accept returns a connection.
+type lateListener struct {
+	net.Listener
+	server *Server
+}
+
+func (l lateListener) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	l.server.Stop()
+	return nc, err
+}
+
+// forbiddenHandshake fails the test if the server begins a handshake.
+type forbiddenHandshake struct {
+	credentials.TransportCredentials
+	t *testing.T
+}
+
+func (h forbiddenHandshake) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	h.t.Error("a handshake began after Stop had returned")
+	return nil, nil, net.ErrClosed
+}
+
+func TestConnectionAcceptedDuringStopIsClosed(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	client, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	o := options()
+	o.Credentials = forbiddenHandshake{TransportCredentials: o.Credentials, t: t}
+	s := NewServer(o)
+	if err := s.Serve(lateListener{Listener: l, server: s}); err != nil {
+		t.Fatal(err)
+	}
+	if err := client.SetReadDeadline(time.Now().Add(waitLimit)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := client.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the connection was not closed: %v", err)
+	}
 }
 
 // Another goroutine may respond to an RPC, and is notified when the client cancels.
