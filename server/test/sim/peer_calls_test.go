@@ -48,8 +48,10 @@ func (p simTransport) Call(ctx context.Context, to uint64, kind string, body []b
 
 // deliverCalls sends the queued RPCs in a deterministic order.
 func (w *world) deliverCalls() {
+	w.net.calls.mu.Lock()
 	all := w.net.calls.queued
 	w.net.calls.queued = nil
+	w.net.calls.mu.Unlock()
 	slices.SortFunc(all, func(a, b *peerCall) int {
 		return cmp.Or(cmp.Compare(a.from.r.m.id, b.from.r.m.id), cmp.Compare(a.from.id, b.from.id),
 			cmp.Compare(a.kind, b.kind), bytes.Compare(a.body, b.body), cmp.Compare(a.to, b.to))

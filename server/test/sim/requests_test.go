@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 )
@@ -21,8 +22,9 @@ type request struct {
 	then func(error)
 
 	cancel context.CancelFunc
-	// ended and err are owned by the goroutine until it exits.
-	ended bool
+	// The goroutine owns err until it sets ended. ended is atomic, because synctest.Wait does not order the
+	// world's reads before the goroutine's later writes.
+	ended atomic.Bool
 	err   error
 }
 
@@ -70,7 +72,7 @@ func (q *request) begin() {
 	q.cancel = cancel
 	go func() {
 		q.err = q.do(ctx)
-		q.ended = true
+		q.ended.Store(true)
 	}()
 	synctest.Wait()
 }
@@ -109,7 +111,7 @@ func (w *world) advanceRequests() {
 	for _, q := range slices.Clone(w.running) {
 		switch r := q.r; {
 		case !slices.Contains(w.running, q): // Its process has exited in the meantime.
-		case q.ended:
+		case q.ended.Load():
 			q.end()
 		case r.m.process == r && r.m.pausedUntil <= w.now:
 			r.wakeLoops()
@@ -166,13 +168,13 @@ func (r *process) abandonRequests() {
 }
 
 func (r *process) abandon(all []*request) {
-	if len(all) > 0 && !all[0].ended {
+	if len(all) > 0 && !all[0].ended.Load() {
 		all[0].cancel()
 		synctest.Wait()
 	}
 	for _, q := range all {
 		err := errKilled
-		if q.ended {
+		if q.ended.Load() {
 			err = q.err
 		}
 		r.w.running = slices.DeleteFunc(r.w.running, func(o *request) bool { return o == q })
