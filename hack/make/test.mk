@@ -69,14 +69,29 @@ test-members: test-packages kube-assets $(GOTESTSUM)
 	@$(STAGE) 'test: clusters under fault injection' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 ./server/test/system/... \
 	  -upgrade.from="$$(ls $(RELEASED_SERVER) 2>/dev/null)"
 
+# Some packages run a dozen or more tests at once, because those mostly wait. With the race detector they are
+# CPU-bound and would miss their deadlines, so -parallel overrides that.
 .PHONY: race
 race: test-packages artifact-test-tools $(S3_SERVER) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
-	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m $(RACE)
+	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m -parallel 4 $(RACE)
 RACE ?= ./api/... ./hack/... ./operator/... ./server/...
 
+# The memory engine spares race-short from compiling the RocksDB bindings again. Its tests must not assert
+# latencies or memory use.
+.PHONY: race-short
+race-short: $(GOTESTSUM) ## run clusters of real members under load with the race detector, on the memory engine
+	@$(STAGE) 'test: members with the race detector' $(GO_TEST) $(RACE_SHORT_FLAGS) -parallel 2 -run '^Test($(RACE_SHORT_TESTS))$$'
+RACE_SHORT_FLAGS  = -race -tags $(GO_TAGS) $(TEST_FLAGS) -count=1 ./server/test/system
+RACE_SHORT_TESTS := MixedLoadSurvivesRestarts|FaultsKill|LaggingMemberGetsSnapshot|GrowAndShrink
+
+# CI fills the build cache for race-short while other suites wait.
+.PHONY: race-short-build
+race-short-build: require-go
+	@$(STAGE) 'build: members with the race detector' go test -vet=off $(RACE_SHORT_FLAGS) -run '^$$'
+
 .PHONY: test-release
-test-release: ## run what CI leaves out: test-artifacts, test-rocksdb-versions, fuzz-short, conformance, demo-migration, upgrade-test and test-kubeadm
-	@hack/test/all.sh $(foreach target,test-artifacts test-rocksdb-versions fuzz-short conformance demo-migration upgrade-test test-kubeadm,'make $(target)')
+test-release: ## run what CI leaves out: test-artifacts, race, test-rocksdb-versions, fuzz-short, conformance, demo-migration, upgrade-test and test-kubeadm
+	@hack/test/all.sh $(foreach target,test-artifacts race test-rocksdb-versions fuzz-short conformance demo-migration upgrade-test test-kubeadm,'make $(target)')
 
 .PHONY: test-artifacts
 test-artifacts: artifact-test-tools $(GOTESTSUM) ## test the release's packages and licenses, the Dockerfile, and the dashboard in a browser
