@@ -23,7 +23,7 @@ const keyspaceDomain = "stores.test"
 func startWithKeyspaces(t *testing.T, engine string, names ...string) *member.Member {
 	t.Helper()
 	m := member.New(t, "m0", engine)
-	m.Flags = []string{"--keyspace-domain=" + keyspaceDomain}
+	m.Flags = []string{"--keyspace-domain=" + keyspaceDomain, "--bcrypt-cost=4"}
 	m.Start()
 	m.WaitServing()
 	for _, name := range names {
