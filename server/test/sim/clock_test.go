@@ -37,6 +37,7 @@ func (c *clock) set(now, jump int64, rate float64) {
 
 // time returns the current time on the member's clock.
 func (m *member) time() time.Time {
+	m.w.clockSyncs.Load() // This synchronizes with syncClock.
 	return m.w.began.Add(time.Duration(m.clock.at(m.w.now) * 1000))
 }
 

@@ -87,6 +87,7 @@ func (w *world) syncClockIfNeeded() {
 // syncClock advances the bubble's clock to the simulated time.
 func (w *world) syncClock() {
 	if ahead := time.Duration(w.now)*time.Microsecond - time.Since(w.began); ahead > 0 {
+		w.clockSyncs.Add(1)
 		time.Sleep(ahead)
 		synctest.Wait()
 	}

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -66,6 +67,10 @@ type world struct {
 	parts   []part
 	// failed is the first check that failed.
 	failed failure
+
+	// clockSyncs is written before the bubble's clock advances, and read with a member's clock. A timer alone
+	// does not order the world's writes before the reads of the goroutine that it wakes.
+	clockSyncs atomic.Int64
 }
 
 // stats counts notable events, to show that runs exercise what they are meant to.
