@@ -56,3 +56,16 @@ func TestFull(t *testing.T) {
 		t.Error("no room after a compaction")
 	}
 }
+
+func TestIndexSizeSurvivesRestart(t *testing.T) {
+	for seed := range uint64(10) {
+		s := busyStore(t, seed, 300)
+		sweepAll(t, s, 10)
+		want := s.IndexSize()
+		got := openStore(t, s.engine).IndexSize()
+		percent := 100 * got.TotalBytes() / want.TotalBytes() // the keys may share other prefixes
+		if got.HistoryBytes != want.HistoryBytes || percent < 99 || percent > 100 {
+			t.Errorf("seed %d: got %+v, want %+v", seed, got, want)
+		}
+	}
+}

@@ -242,6 +242,13 @@ func (s *Store) KeyCount() int {
 	return s.index.Len()
 }
 
+// IndexSize returns the estimated memory of the key index.
+func (s *Store) IndexSize() keyindex.Size {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.index.Size()
+}
+
 // MaxKeys is the number of keys at which a store stops accepting new keys. It is below the key index's hard
 // limit, to leave room for puts that are already in flight.
 const MaxKeys = keyindex.MaxKeys / 8 * 7

@@ -49,10 +49,12 @@ func (t *keyTable) storeKeyBytes(r *keyRecord, key []byte, p arenaRef) {
 		n += sharedPrefixRefBytes
 	}
 	copy(b[n:], key)
+	t.accountKey(r, 1)
 }
 
 // freeKeyBytes frees the key bytes of a record.
 func (t *keyTable) freeKeyBytes(r *keyRecord) {
+	t.accountKey(r, -1)
 	p, rest := t.prefixRefAndSuffix(r)
 	t.arena.free(r.keyRef, encodedKeySize(len(rest), p != 0))
 	r.keyRef = 0
@@ -76,7 +78,9 @@ func (t *keyTable) releasePrefix(p arenaRef) {
 	n := binary.LittleEndian.Uint32(head) - 1
 	binary.LittleEndian.PutUint32(head, n)
 	if n == 0 {
-		t.arena.free(p, sharedPrefixHeaderBytes+int(binary.LittleEndian.Uint32(head[4:])))
+		blockBytes := sharedPrefixHeaderBytes + int(binary.LittleEndian.Uint32(head[4:]))
+		t.prefixBytes -= int64(blockBytes)
+		t.arena.free(p, blockBytes)
 	}
 }
 
@@ -222,6 +226,7 @@ func (t *keyTable) bytesSavedBySharedPrefix(id KeyID, skip int) int {
 // newSharedPrefix stores a prefix with a reference count of zero.
 func (t *keyTable) newSharedPrefix(prefix []byte) arenaRef {
 	p, b := t.arena.alloc(sharedPrefixHeaderBytes + len(prefix))
+	t.prefixBytes += int64(len(b))
 	binary.LittleEndian.PutUint32(b, 0)
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(prefix)))
 	copy(b[sharedPrefixHeaderBytes:], prefix)

@@ -69,6 +69,9 @@ type keyTable struct {
 	// A chunk of 292 records fills the 8 KiB size class of Go's allocator.
 	records slab[keyRecord, [292]keyRecord]
 	arena   arena
+	// size accounts for all keys and history blocks, and prefixBytes for the shared prefixes.
+	size        Size
+	prefixBytes int64
 	// scratchKeyBuffer holds the result of the last keyBytes call.
 	scratchKeyBuffer []byte
 }
@@ -121,7 +124,13 @@ func (t *keyTable) appendRevision(r *keyRecord, at Revision, created, version in
 	b := t.resizeOlderRevisions(r, n+1, 0)
 	putOlderRevision(b[historyHeaderBytes+n*encodedRevisionBytes:], r.newestRevision())
 	putCreateRevAndVersion(b, created, version)
+	if r.isLive() != at.Tombstone {
+		r.setNewestRevision(at)
+		return
+	}
+	t.accountKey(r, -1) // the key is deleted or recreated
 	r.setNewestRevision(at)
+	t.accountKey(r, 1)
 }
 
 func putOlderRevision(b []byte, at Revision) {
@@ -151,6 +160,10 @@ func (t *keyTable) removeOldestRevisions(r *keyRecord, n int) {
 // list to n elements. It returns the list's arena block, which may have been reallocated.
 func (t *keyTable) resizeOlderRevisions(r *keyRecord, n, skip int) []byte {
 	oldBlock := t.historyBlock(r)
+	if oldBlock != nil {
+		t.accountHistory(t.olderRevisionCount(r), -1)
+	}
+	t.accountHistory(n, 1)
 	if oldBlock != nil && len(oldBlock) == historyBlockBytes(n) {
 		if skip > 0 {
 			copy(oldBlock[historyHeaderBytes:], oldBlock[historyHeaderBytes+skip*encodedRevisionBytes:])
@@ -173,6 +186,7 @@ func (t *keyTable) resizeOlderRevisions(r *keyRecord, n, skip int) []byte {
 
 func (t *keyTable) freeHistory(r *keyRecord) {
 	if r.historyRef != 0 {
+		t.accountHistory(t.olderRevisionCount(r), -1)
 		t.arena.free(r.historyRef, len(t.historyBlock(r)))
 		r.historyRef = 0
 	}
