@@ -113,6 +113,7 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 		}
 		full := shouldPurgeDeletedKeyspaceEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(),
 			n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
+		full = full || n.latestIndexMemory().NeedsPurge()
 		// Do not purge early while a keyspace is being copied, because runQuotaMonitor frees space by
 		// aborting the copy first.
 		full = full && !n.raftGroups.Catalog().IsCopyingKeyspace()

@@ -77,6 +77,9 @@ type Node struct {
 	readyCh          chan struct{}
 	stopOnce         sync.Once
 	stopErr          error
+
+	// indexMemory is the latest result of measureIndexMemory.
+	indexMemory atomic.Pointer[state.IndexMemory]
 }
 
 // newNode returns a Node that has not opened anything yet.
@@ -92,6 +95,7 @@ func (n *Node) attachDataDir(dir *datadir.Dir) {
 		Config: n.cfg, ResourceBudgets: n.resourceBudgets, Metrics: n.metrics,
 		RocksDBBudget: rocksdb.NewSharedBudget(), WrapEngineOpener: n.wrapEngineOpener,
 		OnLatentCorruption: n.onLatentCorruption,
+		IndexMemory:        n.latestIndexMemory,
 	})
 }
 
@@ -145,6 +149,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	if err := n.defragmentAllGroupsAtStartup(); err != nil {
 		return err
 	}
+	n.measureIndexMemory() // before anyone can ask whether NOSPACE may be disarmed
 	background, cancel := context.WithCancel(context.Background())
 	n.cancelBackground = cancel
 	n.backgroundWG.Go(func() { n.publishMemberAttributes(background) })
@@ -169,7 +174,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	for _, run := range []func(context.Context){
 		n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks,
 		n.runScrub, n.runLatentCorruptionExit, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount,
-		n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics,
+		n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics, n.runIndexMemoryMonitor,
 	} {
 		n.backgroundWG.Go(func() { run(background) })
 	}

@@ -112,6 +112,7 @@ func (m *memberMetricsCollector) Collect(ch chan<- prometheus.Metric) {
 		m.collectReplicaMetrics(gauge)
 	}
 	m.collectProtectionMetrics(gauge, counter)
+	m.collectIndexMemoryMetrics(gauge)
 	m.collectPrefixMetrics(gauge)
 	gauge(descBuildInfo, 1, Version)
 	gauge(descGoVersion, 1, runtime.Version())

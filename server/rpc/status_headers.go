@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -43,6 +44,7 @@ func (s *Server) setStatusHeaders(ctx context.Context) {
 		headerMetaStoreVersion, Version, headerCommitIndex, number(st.CommitIndex),
 		headerFeatureLevel, number(uint64(s.backend.Keyspace().FeatureLevel())),
 		headerLastLogIndex, number(index), headerLastLogTerm, number(term), headerGroupLogPositions, s.formatGroupLogPositions(),
+		metastorepb.IndexMemoryHeader, s.formatIndexMemory(),
 		headerMemberSettings, s.opts.MemberSettingsSummary, headerKeyspaceAndAuthHash, s.keyspaceAndAuthStateHash()))
 }
 

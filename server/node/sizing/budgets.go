@@ -123,6 +123,11 @@ func (s *ResourceBudgets) MaxRangeResponseBytes() int64 {
 	return min(s.cfg.HeapLimitBytes/maxRangeResponseHeapDivisor, math.MaxInt32) // etcd's client accepts no larger message.
 }
 
+// IndexMemoryLimitBytes returns the limit for the estimated memory of all key indexes, or 0 if there is no heap limit.
+// Reaching it stops all writes, so it leaves only the garbage collector's headroom, and not the budgets above. Ten
+// million keys in 1 GiB (make large) need over 80% of the heap.
+func (s *ResourceBudgets) IndexMemoryLimitBytes() int64 { return s.cfg.HeapLimitBytes / 8 * 7 }
+
 // WatchOptions returns the watch options, including the memory limits for buffered events, which all Raft
 // groups share.
 func (s *ResourceBudgets) WatchOptions() watch.Options {

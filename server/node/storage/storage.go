@@ -39,6 +39,8 @@ type Options struct {
 	// OpenStateMachine, if not nil, replaces the default function that opens each Raft group's state machine.
 	// If it returns both a state machine and an error, Storage.Close closes that state machine.
 	OpenStateMachine func(*raftgroup.Engines, state.Options) (*state.Machine, error)
+	// IndexMemory is passed on to state.Options.
+	IndexMemory func() state.IndexMemory
 }
 
 // Storage holds a member's open data directory, WAL and storage engines. FirstGroupStateMachine,
@@ -105,6 +107,7 @@ func (s *Storage) stateMachineOptions(e engine.Engine) state.Options {
 	return state.Options{
 		Engine: e, Group: state.FirstGroup, AuthTokens: tokens, LeaseObserver: s.opts.Metrics.LeaseObserver,
 		OnCheckpointLoad: s.logIndexCheckpointLoad,
+		IndexMemory:      s.opts.IndexMemory,
 		HashCompactions:  s.opts.Config.FeatureGates.Enabled(config.CompactHashCheck),
 	}
 }

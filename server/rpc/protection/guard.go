@@ -87,7 +87,7 @@ func (m *Manager) check(ctx context.Context, q quota) {
 		v = m.updateGuard(ctx, q, bytes)
 	}
 	k := q.owner.Keyspace()
-	if k.HasAlarm(pb.AlarmType_NOSPACE) && v.mayDisarm(used) && !k.KV().IsKeyLimitReached() {
+	if k.HasAlarm(pb.AlarmType_NOSPACE) && v.mayDisarm(used) && indexAllowsDisarm(k) {
 		m.disarm(ctx, q)
 	}
 }

@@ -67,6 +67,7 @@ func (m *Manager) Run(ctx context.Context) {
 			ticks = 0
 		}
 		q, isProtected := m.quotaOf(m.opts.Default)
+		m.compactForIndexMemory(ctx, q)
 		if isProtected {
 			m.check(ctx, q)
 		}

@@ -147,6 +147,10 @@ func (s *session) proposeEvents(ctx context.Context, events []*mvccpb.Event, siz
 			}
 		}
 	}
+	if m := k.IndexMemory(); hasPut && m.IsFull() {
+		return fmt.Errorf("the key index has reached its memory limit of %d bytes; "+
+			"give the members more memory, or compact the source", m.LimitBytes)
+	}
 	if quota := s.quotaBytes(); hasPut {
 		exceedsQuota := quota >= 0 && k.Size().QuotaUsageBytes()+int64(sizeBytes) >= quota
 		if exceedsQuota || k.IsOutOfSpace() || k.KV().IsKeyLimitReached() {

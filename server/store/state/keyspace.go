@@ -81,6 +81,8 @@ type groupState struct {
 	// firstGroupMachine returns the state machine of FirstGroup, and is nil in that group; see
 	// Options.FirstGroupMachine.
 	firstGroupMachine func() *Machine
+	// indexMemory is Options.IndexMemory.
+	indexMemory func() IndexMemory
 
 	// published holds the applied index and the membership that are visible to readers. It is updated only
 	// after a batch's writes are visible, so a reader that sees an applied index also sees the effects of

@@ -43,6 +43,8 @@ type Options struct {
 	MaxTombstonesPerBatch int
 	// HashCompactions makes each compaction hash its keyspace; see mvcc.Store.EnableCompactionHashes.
 	HashCompactions bool
+	// IndexMemory is optional and implements Keyspace.IndexMemory. It must be safe for concurrent use.
+	IndexMemory func() IndexMemory
 }
 
 // CompactionStats counts finished compactions and the rows that they removed.
@@ -128,7 +130,7 @@ func Open(o Options) (*Machine, error) {
 	if o.AuthTokens == nil {
 		o.AuthTokens = auth.NewSimpleTokenStore(auth.DefaultTokenTTL, time.Now)
 	}
-	g := &groupState{engine: o.Engine, group: o.Group, firstGroupMachine: o.FirstGroupMachine}
+	g := &groupState{engine: o.Engine, group: o.Group, firstGroupMachine: o.FirstGroupMachine, indexMemory: o.IndexMemory}
 	g.published.Store(&publishedGroupState{appliedIndex: s.appliedIndex, appliedTerm: s.appliedTerm, cluster: &s.cluster})
 	k, err := openKeyspace(o, g, DefaultKeyspace, s, kv, nil)
 	if err != nil {
