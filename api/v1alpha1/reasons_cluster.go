@@ -195,6 +195,12 @@ const (
 	// ReasonCompactingHistory means that the operator is compacting the revision history after a NOSPACE
 	// alarm.
 	ReasonCompactingHistory = "HistoryKept"
+	// ReasonCompactingIndex means that the operator is compacting the revision history, because a member's key
+	// index has reached its memory limit and raised NOSPACE.
+	ReasonCompactingIndex = "CompactingIndex"
+	// ReasonIndexMemoryFull means that a member's key index has reached its memory limit, and compaction cannot
+	// free enough. Increase spec.resources.limits.memory, or delete keys.
+	ReasonIndexMemoryFull = "IndexMemoryFull"
 	// ReasonDefragPending means that a member is about to be defragmented after a NOSPACE alarm.
 	ReasonDefragPending = "Fragmented"
 	// ReasonDefragmenting means that a member is being defragmented after a NOSPACE alarm.

@@ -103,8 +103,8 @@ const (
 const (
 	// ReasonNoAlarms means that no alarm is active and no volume is full.
 	ReasonNoAlarms = "NoAlarms"
-	// ReasonNoSpaceAlarm means that the data has reached the quota, so puts are rejected. See
-	// [ReasonNoSpace].
+	// ReasonNoSpaceAlarm means that the data has reached the quota, or the key index its memory limit, so puts are
+	// rejected. See [ReasonNoSpace] and [ReasonIndexMemoryFull].
 	ReasonNoSpaceAlarm = "NOSPACE"
 	// ReasonCorruptAlarm means that the members' data is inconsistent, so reads and writes are rejected. See
 	// [ReasonDataCorrupt].

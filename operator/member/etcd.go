@@ -291,6 +291,7 @@ func getStatus(ctx context.Context, c *clientv3.Client) (Status, error) {
 		QuotaBytes:          r.DbSizeQuota,
 		Revision:            r.Header.GetRevision(),
 		WriteFingerprint:    strings.Join(header.Get(headerWriteFingerprint), ""),
+		IndexMemory:         parseIndexMemoryHeader(header),
 		Alarms:              parseAlarms(r.Errors),
 		Errors:              r.Errors,
 	}

@@ -73,6 +73,8 @@ type Status struct {
 	DBUsedBytes int64
 	// QuotaBytes is the backend quota.
 	QuotaBytes int64
+	// IndexMemory is zero if the server does not report it.
+	IndexMemory IndexMemory
 	// Revision is the newest revision of the default keyspace.
 	Revision int64
 	// WriteFingerprint is an opaque value that changes with every write that does not increase Revision:
@@ -190,6 +192,8 @@ type Client interface {
 	MoveLeader(ctx context.Context, leaderEndpoint string, to ID) error
 	// Compact discards the history before a revision. It succeeds if that history is already compacted.
 	Compact(ctx context.Context, endpoints []string, revision int64) error
+	// CompactKeyspace starts to discard all history of the non-default keyspace with that ID.
+	CompactKeyspace(ctx context.Context, endpoints []string, id uint32) error
 	// Defragment makes the member at the endpoint reclaim unused space. If the member was reached, a timeout
 	// counts as success, because the defragmentation continues in the background. It returns ErrVolumeFull if
 	// the volume has too little free space.

@@ -127,6 +127,9 @@ func (r *Reconciler) executeMemberStep(ctx context.Context, o *observedCluster, 
 	case plan.RemoveMember:
 		return r.removeMember(ctx, o, s)
 	case plan.CompactHistory:
+		if s.KeyspaceID != 0 {
+			return o.memberClient.CompactKeyspace(ctx, o.voterEndpoints(), s.KeyspaceID)
+		}
 		return o.memberClient.Compact(ctx, o.voterEndpoints(), o.memberResponses.HighestRevision())
 	case plan.DefragmentMember:
 		return o.memberClient.Defragment(ctx, o.clientURL(s.PodOrdinal))

@@ -273,6 +273,7 @@ func (o *observedCluster) toPlannerMembers() []plan.Member {
 			f.DBSizeInUseBytes = s.DBUsedBytes
 			f.QuotaBytes = s.QuotaBytes
 			f.HistoryCompacted = s.IsFullyCompacted
+			f.IndexMemory = plan.IndexMemory(s.IndexMemory)
 		}
 		out = append(out, f)
 	}

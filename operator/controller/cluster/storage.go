@@ -155,6 +155,9 @@ func (o *observedCluster) storageHealthyCondition() metav1.Condition {
 	}
 	if reason == v1alpha1.ReasonNoSpaceAlarm {
 		problems[len(problems)-1] += o.quotaPressure.DescribeLargest()
+		if problem := o.plannerState.IndexMemoryProblem(); problem != "" {
+			problems = append(problems, problem)
+		}
 	}
 	for _, ordinal := range sortedOrdinals(o.plannerState.PodsByOrdinal) {
 		if p := o.plannerState.PodsByOrdinal[ordinal]; p.ExitCode == plan.ExitCodeVolumeFull && !p.Ready {

@@ -137,6 +137,10 @@ func (c recordingMembers) Compact(ctx context.Context, e []string, revision int6
 	return c.recorder.record("compact", fmt.Sprint(revision), c.recorder.members.Compact(ctx, e, revision))
 }
 
+func (c recordingMembers) CompactKeyspace(ctx context.Context, e []string, id uint32) error {
+	return c.recorder.record("compact keyspace", fmt.Sprint(id), c.recorder.members.CompactKeyspace(ctx, e, id))
+}
+
 func (c recordingMembers) Defragment(ctx context.Context, e string) error {
 	err := c.recorder.members.Defragment(ctx, e)
 	if c.recorder.defragmented[e] {

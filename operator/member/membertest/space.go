@@ -92,6 +92,17 @@ func (f *FakeCluster) Compact(context.Context, []string, int64) error {
 	return nil
 }
 
+// CompactKeyspace implements member.Client.
+func (f *FakeCluster) CompactKeyspace(_ context.Context, _ []string, id uint32) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err := f.commitChange("compact"); err != nil {
+		return err
+	}
+	f.recordChange("compact keyspace %d", id)
+	return nil
+}
+
 // Defragment implements member.Client.
 func (f *FakeCluster) Defragment(_ context.Context, endpoint string) error {
 	f.mu.Lock()

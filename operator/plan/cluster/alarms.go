@@ -100,6 +100,9 @@ func planNoSpaceRecovery(w *State) *Decision {
 			alarm = &w.Alarms[i]
 		}
 	}
+	if d := w.planIndexMemoryRecovery(); alarm != nil && d != nil {
+		return d
+	}
 	if w.Quota.IsProtected {
 		return w.planProtectedQuota(alarm != nil)
 	}

@@ -129,6 +129,8 @@ type Step struct {
 	Alarm Alarm
 	// UsePeerTLS is true if the new peer URL uses https.
 	UsePeerTLS bool
+	// KeyspaceID is the keyspace for CompactHistory, or 0 for the default keyspace.
+	KeyspaceID uint32
 }
 
 func (s Step) String() string {
@@ -147,6 +149,9 @@ func (s Step) String() string {
 	}
 	if s.UsePeerTLS {
 		out += " https"
+	}
+	if s.KeyspaceID != 0 {
+		out += fmt.Sprintf(" keyspace=%d", s.KeyspaceID)
 	}
 	if s.VolumeSizeBytes != 0 {
 		out += fmt.Sprintf(" bytes=%d", s.VolumeSizeBytes)

@@ -387,6 +387,7 @@ type Member struct {
 	// HistoryCompacted is true if the member's revision history is already compacted up to the current
 	// revision.
 	HistoryCompacted bool
+	IndexMemory      IndexMemory
 }
 
 // OperationStatus is the operation in progress, as the previous reconcile wrote it to the cluster's status.

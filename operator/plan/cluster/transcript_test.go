@@ -86,7 +86,7 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //     (from https), vol-class=other, vol-has= (capacity), vol-of= (recorded cluster ID), lacks-requests,
 //     owned, prunable, vol-held, unrecorded, unbound, no-class= (the storage class error).
 //   - Member: db=, used= (defaults to db), quota=, compacted, leader, learner, lag=, silent, unstarted,
-//     leaderless, https, other-url.
+//     leaderless, https, other-url, index-full= (of 100), history-in= (keyspace ID), compacting.
 //
 // The StatefulSet and pods take client= and peer= for their TLS modes. survivor=2/100/99 is what a member
 // without a quorum reports: the term and the index of its last log entry, and its commit index.
@@ -339,6 +339,14 @@ func (f fields) intoOrdinal(w *State, ordinal int) {
 			DBSizeBytes: int64(f.number("db", 0)), DBSizeInUseBytes: int64(f.number("used", f.number("db", 0))),
 			QuotaBytes:       int64(f.number("quota", 0)),
 			HistoryCompacted: f.has("compacted"),
+			IndexMemory: IndexMemory{
+				UsedBytes:          int64(f.number("index-full", 0)),
+				LimitBytes:         100,
+				LacksHeadroom:      f.has("index-full"),
+				CompactionSuffices: f.has("history-in"),
+				KeyspaceID:         uint32(f.number("history-in", 0)),
+				IsCompacting:       f.has("compacting"),
+			},
 		})
 	}
 }

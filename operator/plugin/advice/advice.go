@@ -173,6 +173,8 @@ func (f *ObservedCluster) diagnoseStalledCluster(c metav1.Condition) Finding {
 		return f.diagnoseDataLoss(c)
 	case v1alpha1.ReasonNoSpace:
 		return f.diagnoseExceededQuota(c.Message)
+	case v1alpha1.ReasonIndexMemoryFull:
+		return f.diagnoseFullIndex(c.Message)
 	case v1alpha1.ReasonVolumeFull:
 		return f.diagnoseFullVolume(c.Message, f.currentOperation().Member)
 	case v1alpha1.ReasonUnmanagedMember:

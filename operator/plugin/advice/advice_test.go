@@ -255,6 +255,12 @@ func TestNextStep(t *testing.T) {
 		},
 
 		"quota": {stalled(v1alpha1.ReasonNoSpace), "team: metastore grow store --quota=4Gi"},
+		"index memory": {
+			all(stalled(v1alpha1.ReasonIndexMemoryFull), func(f *ObservedCluster) {
+				f.Cluster.Spec.Resources = &v1alpha1.MemberResources{}
+				f.Cluster.Spec.Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("1Gi")}
+			}), "team: metastore grow store --memory=2Gi",
+		},
 		"quota and volume": {
 			all(stalled(v1alpha1.ReasonNoSpace), func(f *ObservedCluster) { f.Cluster.Spec.Storage.Size = resource.MustParse("5Gi") }),
 			"team: metastore grow store --quota=4Gi --size=12Gi",

@@ -56,6 +56,22 @@ func (f *ObservedCluster) diagnoseExceededQuota(cause string) Finding {
 	}
 }
 
+// diagnoseFullIndex recommends doubling the memory limit, unless a rolling restart may already be raising it.
+func (f *ObservedCluster) diagnoseFullIndex(cause string) Finding {
+	var limit resource.Quantity
+	if r := f.Cluster.Spec.Resources; r != nil {
+		limit = r.Limits[corev1.ResourceMemory]
+	}
+	if limit.IsZero() || !f.isConditionTrue(v1alpha1.ConditionUpToDate) {
+		return f.findingSuggestingSpecEdit(cause)
+	}
+	return Finding{
+		Cause:       cause,
+		Remedy:      "Increase the members' memory, or delete keys. Changing the memory triggers a rolling restart.",
+		KubectlArgs: f.pluginCommandArgs("grow", "--memory="+doubleSize(limit.Value()).String()),
+	}
+}
+
 // restrictedPrefixRemedy precedes the advice to raise a quota.
 func (f *ObservedCluster) restrictedPrefixRemedy() string {
 	return "Stop the client that writes there (see " + f.mention("top") + ") and delete its keys; " +
