@@ -92,6 +92,22 @@ tests:
       summary: n/c uses 85% of its quota.,
       description: 'Puts are rejected once the quota is reached. Compact the history (spec.server.autoCompaction), delete keys, or raise spec.server.quotaBackendBytes.',
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorequotanear'}}]
+- name: the key index of c nears its memory limit, that of d does not, and e has no limit
+  interval: 1m
+  input_series:
+  - {series: 'metastore_index_memory_bytes{job="metastore", namespace="n", cluster="c"}', values: '85x20'}
+  - {series: 'metastore_index_memory_limit_bytes{job="metastore", namespace="n", cluster="c"}', values: '100x20'}
+  - {series: 'metastore_index_memory_bytes{job="metastore", namespace="n", cluster="d"}', values: '85x20'}
+  - {series: 'metastore_index_memory_limit_bytes{job="metastore", namespace="n", cluster="d"}', values: '200x20'}
+  - {series: 'metastore_index_memory_bytes{job="metastore", namespace="n", cluster="e"}', values: '85x20'}
+  - {series: 'metastore_index_memory_limit_bytes{job="metastore", namespace="n", cluster="e"}', values: '0x20'}
+  alert_rule_test:
+  - eval_time: 15m
+    alertname: MetaStoreIndexMemoryNear
+    exp_alerts: [{exp_labels: {severity: warning, namespace: n, cluster: c}, exp_annotations: {
+      summary: The key index of n/c uses 85% of its memory limit.,
+      description: 'Puts are rejected once the limit is reached, even below the quota. Compact the history (spec.server.autoCompaction), delete keys, or raise spec.resources.limits.memory.',
+      runbook_url: 'https://metastore.io/docs/monitoring.md#metastoreindexmemorynear'}}]
 - name: two prefixes are restricted for ten minutes, one of them in a keyspace with authentication
   interval: 1m
   input_series:
