@@ -142,8 +142,10 @@ func (d *Driver) shutdownTruncationIndex(durable uint64) uint64 {
 // needed.
 func (d *Driver) truncationIndex(durable uint64) uint64 {
 	first := d.groupLog.FirstIndex()
-	if durable > d.groupLog.LastIndex() {
-		return 0 // truncate nothing, because the log is about to be reset for a snapshot that was just installed
+	// The engine may be ahead of the log, by entries that were applied before their fsync or by a snapshot.
+	durable = min(durable, d.raftGroup.ReleasedIndex())
+	if durable < first {
+		return 0
 	}
 	keepFrom := first
 	if d.blocksWALSegmentReclaim() {

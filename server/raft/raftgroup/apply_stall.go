@@ -54,7 +54,7 @@ func (d *applyStallDetector) tick(r *Group) {
 		clear(d.appliedIndexByPeer)
 	}
 	applied, _ := r.storage.stateMachine.Load().AppliedIndexAndTerm()
-	// An entry can be applied only once it is in this member's WAL. A stalled WAL is handled by
+	// An entry may have to wait until it is in this member's WAL. A stalled WAL is handled by
 	// diskStallDetector.
 	applicable := min(r.rawNode.BasicStatus().GetCommit(), r.storage.log.LastIndex())
 	if !r.isLeader || applied != d.lastAppliedIndex || applied >= applicable || r.diskStallDetector.isStalled() {

@@ -9,8 +9,8 @@ import (
 )
 
 // diskStallDetector detects that this member's disk is stalled, and makes a leader transfer leadership.
-// Heartbeats need no disk, so the followers would keep such a leader, although it applies nothing: its
-// clients get no responses, and no lease can be renewed.
+// Heartbeats need no disk, so the followers would keep such a leader, although it soon applies nothing: its
+// clients then get no responses, and no lease can be renewed.
 //
 // The leader transfers leadership only if a majority makes progress without its disk. Otherwise no other
 // member could do better, and linearizable reads would lose their leader.
@@ -24,20 +24,30 @@ type diskStallDetector struct {
 // isStalled reports whether WAL appends have been pending for an election timeout without any completing.
 func (d *diskStallDetector) isStalled() bool { return d.ticksSinceLastAppend >= d.electionTicks }
 
+// hungElectionTimeouts is how long a member hides a stalled disk from its clients by applying entries ahead. It then
+// stops, so that its health checks fail and nobody counts on it for a quorum, as a rolling restart would.
+const hungElectionTimeouts = 5
+
+func (d *diskStallDetector) isHung() bool {
+	return d.ticksSinceLastAppend >= hungElectionTimeouts*d.electionTicks
+}
+
 func (d *diskStallDetector) tick(r *Group) {
 	if r.pendingAppendCount == 0 {
 		d.ticksSinceLastAppend = 0
 		return
 	}
 	d.ticksSinceLastAppend++
+	if d.ticksSinceLastAppend == hungElectionTimeouts*d.electionTicks {
+		r.logger.Warn("the disk does not respond; this member's requests now wait for it", "member", formatMemberID(r.memberID))
+	}
 	if !r.isLeader {
 		return
 	}
 	if d.ticksSinceLastAppend%d.electionTicks == d.electionTicks/2 {
 		// Propose an empty entry to find out whether the followers can still write to their disks, which is
 		// required before transferring leadership. The stalled appends may contain no entries that would show
-		// this, and new commands are held back until those appends complete. Raft's limit on uncommitted
-		// bytes never rejects an empty entry.
+		// this. Raft's limit on uncommitted bytes never rejects an empty entry.
 		_ = r.rawNode.Propose(nil) // ignore the error, which occurs during a leadership transfer; a later tick proposes again
 	}
 	// Try to transfer leadership twice in quick succession, and then pause. Each attempt resets Raft's

@@ -22,12 +22,17 @@ const (
 	maxMessageBytes     = 1 << 20
 	maxApplyBatchBytes  = 16 << 20
 	maxUncommittedBytes = 256 << 20
-	maxInflightMessages = 256
 	maxInflightBytes    = 64 << 20
+	// maxInflightMessages lets a follower receive entries for several seconds before its disk has synced any.
+	maxInflightMessages = 4096
 	// typicalVoterCount is used to size Raft's MaxUncommittedEntriesSize, which is this many times one
 	// member's limit on pending proposal bytes, up to maxUncommittedBytes.
 	typicalVoterCount = 3
 )
+
+// maxPendingAppends bounds the memory of a follower whose disk hangs. Raft's flow control does not count messages
+// without entries, whose responses also wait for the disk.
+const maxPendingAppends = 4 * maxInflightMessages
 
 // Config configures a group.
 type Config struct {
@@ -66,8 +71,11 @@ type Group struct {
 	// that a steady stream of appends cannot starve them. It is set when an append with entries completes
 	// while another is pending, and cleared when the leader proposes commands.
 	mayProposeWhileAppendPending bool
-	diskStallDetector            diskStallDetector
-	applyStallDetector           applyStallDetector
+	// lastBatchIndex is the end of the log after this member last proposed commands.
+	lastBatchIndex     uint64
+	applyScheduler     applyScheduler
+	diskStallDetector  diskStallDetector
+	applyStallDetector applyStallDetector
 	// committedTerm is the highest term of any committed entry seen so far.
 	committedTerm uint64
 	// appliedTerm is the term of the last applied entry, and lastConfChangeIndex is the index of the last
@@ -146,7 +154,9 @@ func New(c Config) (*Group, error) {
 		applyStallDetector: applyStallDetector{electionTicks: c.ElectionTicks, appliedIndexByPeer: map[uint64]uint64{}},
 		proposalRetries:    proposalRetryQueue{electionTicks: c.ElectionTicks},
 		earlyElection:      earlyElection{preVoteEnabled: c.PreVote, timeoutTicks: 3 * c.ElectionTicks},
+		applyScheduler:     applyScheduler{durableTerm: term, scheduledIndex: applied},
 	}
+	r.applyScheduler.releasedIndex.Store(applied)
 	r.publishStatus()
 	return r, nil
 }
@@ -173,6 +183,9 @@ func (r *Group) Step(m *raftpb.Message) error {
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow && r.diskStallDetector.isStalled() {
 		return nil // reject the leadership transfer, because this member's disk is stalled and could not persist its vote
+	}
+	if m.GetType() == raftpb.MsgApp && r.pendingAppendCount >= maxPendingAppends {
+		return nil // the leader resends the entries
 	}
 	if m.GetType() == raftpb.MsgHeartbeatResp && r.isLeader {
 		r.applyStallDetector.appliedIndexByPeer[m.GetFrom()] = m.GetIndex()
@@ -244,7 +257,8 @@ func (r *Group) Ready() (ReadyBatch, bool) {
 	firstSeq := r.Proposals.nextSeq
 	r.submitQueuedRequests()
 	if !r.rawNode.HasReady() {
-		return ReadyBatch{}, false
+		ahead := r.nextApplyBatch(nil)
+		return ReadyBatch{Apply: ahead}, ahead != nil
 	}
 	rd := r.rawNode.Ready()
 	if rd.SoftState != nil {
@@ -252,6 +266,7 @@ func (r *Group) Ready() (ReadyBatch, bool) {
 	}
 	var w ReadyBatch
 	var votes []*raftpb.Message
+	var released *raftpb.Message
 	for _, m := range rd.Messages {
 		if m.GetType() == raftpb.MsgPreVote && r.diskStallDetector.isStalled() {
 			continue // do not campaign while the disk is stalled
@@ -260,8 +275,11 @@ func (r *Group) Ready() (ReadyBatch, bool) {
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
 			w.Append = r.newAppendBatch(m)
+			if entries := m.GetEntries(); len(entries) > 0 && r.Proposals.nextSeq != firstSeq {
+				r.lastBatchIndex = entries[len(entries)-1].GetIndex()
+			}
 		case m.GetTo() == raft.LocalApplyThread:
-			w.Apply = r.newApplyBatch(m)
+			released = m
 		case m.GetType() == raftpb.MsgVote:
 			votes = append(votes, m)
 		case m.GetType() == raftpb.MsgHeartbeatResp:
@@ -271,6 +289,7 @@ func (r *Group) Ready() (ReadyBatch, bool) {
 			w.Messages = append(w.Messages, m)
 		}
 	}
+	w.Apply = r.nextApplyBatch(released)
 	r.delayVoteRequestsUntilDurable(&w, votes)
 	r.delayConfChangeUntilDurable(&w)
 	r.publishStatus()
@@ -326,8 +345,12 @@ func (r *Group) proposeCommands() {
 	}
 }
 
-// awaitsGroupCommit reports whether the leader keeps commands queued until a pending WAL append completes.
+// awaitsGroupCommit reports whether the leader keeps commands queued until a pending WAL append completes. It does
+// not once its previous batch is committed, which the followers can do without its disk.
 func (r *Group) awaitsGroupCommit() bool {
+	if r.lastBatchIndex <= r.applyScheduler.commitIndex && !r.diskStallDetector.isHung() {
+		return false
+	}
 	return r.pendingAppendCount != 0 && !r.mayProposeWhileAppendPending && r.isLeader
 }
 
@@ -426,15 +449,10 @@ func (r *Group) newAppendBatch(m *raftpb.Message) *AppendBatch {
 		r.earlyElection.observeOutgoingMessage(r, m)
 	}
 	r.Proposals.observeAppend(a.WALWrite.Entries...)
+	r.applyScheduler.observeAppend(a)
 	r.trackConfChanges(a.WALWrite.Entries)
 	r.pendingAppendCount++
 	return a
-}
-
-func (r *Group) newApplyBatch(m *raftpb.Message) *ApplyBatch {
-	entries := m.GetEntries()
-	r.committedTerm = max(r.committedTerm, entries[len(entries)-1].GetTerm())
-	return &ApplyBatch{Entries: entries, raftResponse: m.GetResponses()[0]}
 }
 
 // AppendDone notifies Raft that an AppendBatch is durable, and returns the messages to peers that were
@@ -444,6 +462,7 @@ func (r *Group) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
 	entriesAppended := r.mayProposeWhileAppendPending || len(a.WALWrite.Entries) > 0
 	r.mayProposeWhileAppendPending = r.pendingAppendCount > 0 && entriesAppended
 	r.diskStallDetector.ticksSinceLastAppend = 0
+	r.applyScheduler.observeDurable(a)
 	var out []*raftpb.Message
 	for _, m := range a.messagesAfterSync {
 		if m.GetTo() != r.memberID {
@@ -469,10 +488,10 @@ func (r *Group) ApplyDone(a *ApplyBatch, done ApplyResult) error {
 		cs := r.rawNode.ApplyConfChange(newRaftConfChange(c, nil))
 		r.logger.Info("membership changed", "change", c.Kind.String(), "member", formatMemberID(c.Member.ID), "voters", len(cs.GetVoters()))
 	}
-	if err := r.rawNode.Step(a.raftResponse); err != nil {
-		return fmt.Errorf("notify Raft of applied entries: %w", err)
+	r.applyScheduler.observeApplied(a)
+	if err := r.acknowledgeApplied(a.raftResponses); err != nil {
+		return err
 	}
-	r.appliedTerm = a.Entries[len(a.Entries)-1].GetTerm()
 	r.publishStatus()
 	return nil
 }
@@ -518,7 +537,7 @@ func (r *Group) publishStatus() {
 	for _, match := range s.MatchIndexByMember {
 		applied = min(applied, match)
 	}
-	r.storage.log.EvictCache(applied)
+	r.storage.log.EvictCache(min(applied, r.ReleasedIndex()))
 	// The voter count comes from Raft's configuration, not from the state machine, because Raft's
 	// configuration determines which entries are committed.
 	r.isSoleVoter = voters == 1

@@ -18,9 +18,9 @@ var ErrLogInconsistent = errors.New("raftgroup: the WAL does not match the state
 // entries.
 var ErrDataLost = errors.New("raftgroup: this member has started before and its data is gone")
 
-// ReconcileLogWithState checks that the WAL and the state machine are consistent. It repairs one case: if the
-// member crashed after installing a snapshot but before resetting its log, ReconcileLogWithState resets the
-// log.
+// ReconcileLogWithState checks that the WAL and the state machine are consistent. It repairs one case, by
+// resetting the log: the state is ahead of the log, because the member stopped after it had installed a snapshot or
+// applied committed entries, but before the WAL had them.
 func ReconcileLogWithState(log *wal.Log, m *state.Machine) error {
 	group := GroupLog(log, m.Group())
 	applied, appliedTerm := m.AppliedIndexAndTerm()

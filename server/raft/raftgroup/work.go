@@ -64,8 +64,9 @@ func (r *Group) CanAppendInline(a *AppendBatch) bool {
 
 // ApplyBatch is a batch of committed entries for the Applier.
 type ApplyBatch struct {
-	Entries            []*raftpb.Entry
-	raftResponse       *raftpb.Message
+	Entries []*raftpb.Entry
+	// raftResponses is owned by the raft goroutine, which may add to it while the batch is being applied.
+	raftResponses      []*raftpb.Message
 	prerequisiteAppend *AppendBatch // if not nil, must be durable before Entries are applied
 }
 

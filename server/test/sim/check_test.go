@@ -39,6 +39,7 @@ func (w *world) heal() {
 			}
 		}
 		m.stalledUntil, m.hangsUntil = 0, 0
+		m.slowWALUntil = 0
 		m.start()
 	}
 	w.runUntil(w.now+2*requestTimeout, nil)

@@ -217,6 +217,9 @@ func (f *processFile) Truncate(sizeBytes int64) error {
 func (f *processFile) Sync() error {
 	written := f.fs.m.lastWrite
 	latency := f.fs.w.jitter(f.fs.w.p.sync)
+	if m := f.fs.m; f.isLog && f.fs.task != nil && f.fs.w.now < m.slowWALUntil {
+		latency += m.slowWALSync
+	}
 	var err error
 	switch planted := f.fs.w.bug; {
 	case f.isLog && planted == bugNoSync, strings.HasPrefix(f.name, engineDir) && planted == bugNoEngineSync:

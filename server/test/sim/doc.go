@@ -32,6 +32,8 @@
 // Leadership is transferred. One group of a member lags behind its other groups. Each seed disables some of
 // these faults.
 //
+// A WAL alone can be slow, so that the engine becomes durable ahead of it, before a leader change or a power cut.
+//
 // Some faults last for many election timeouts. A disk stalls and then resumes. A peer accepts everything and
 // never responds. A member receives from a peer but cannot connect to it. All connections of a member close
 // while all processes are alive. A member restarts with an empty data directory under its old identity,
@@ -51,6 +53,7 @@
 //     comparison with the revisions of all keys.
 //   - Acknowledged writes are never lost. All members apply the same entries, publish the same events, and
 //     have the same state at the same index.
+//   - An entry that is applied ahead of the local WAL is durable on a quorum, and its term is durable locally.
 //   - No member returns an older state than it returned before, even across a restart.
 //   - Watchers never miss, repeat or reorder events, never see part of a revision, and get the correct
 //     previous values, even if they reconnect after any response.
@@ -94,6 +97,7 @@
 //
 //   - A leader whose disk or apply stalls steps down within two election timeouts, and the other members
 //     continue.
+//   - The clients of a member with a slow WAL do not wait for it.
 //   - A leader keeps its leadership when connections close but all processes are alive.
 //   - No write takes effect more than a few seconds after its client timed out.
 //   - A member that was down catches up with few snapshots.

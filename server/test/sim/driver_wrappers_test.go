@@ -59,8 +59,8 @@ func (l *checkedLog) Append(writes []wal.Write) error {
 		if h := done.HardState; h != nil {
 			g.durable.hard.Term, g.durable.hard.Vote = h.Term, h.Vote
 		}
-		if done.ResetTo != nil {
-			g.installing = false
+		for _, e := range done.Entries {
+			g.recordSynced(wal.Position{Index: e.GetIndex(), Term: e.GetTerm()})
 		}
 	}
 	w.tracef("%s wrote %d appends, log %d–%d", g, len(writes), g.log().FirstIndex(), g.log().LastIndex())
@@ -82,6 +82,15 @@ type checkedApplier struct {
 
 func (a checkedApplier) Apply(entries *raftgroup.ApplyBatch) (raftgroup.ApplyResult, error) {
 	g, w := a.g, a.g.r.w
+	last := entries.Entries[len(entries.Entries)-1]
+	for w.bug == bugWaitForOwnWAL && last.GetIndex() > g.log().LastIndex() {
+		if err := g.r.suspend(millisecond); err != nil {
+			return raftgroup.ApplyResult{}, err
+		}
+	}
+	if last.GetIndex() > g.log().LastIndex() {
+		w.stats[appliedAheadCount]++
+	}
 	g.oracle.beforeApply(g, entries)
 	done, err := a.Applier.Apply(w.alterCommands(w.injectReorder(entries)))
 	w.letRequestsRun()
@@ -100,7 +109,7 @@ func (a checkedApplier) HandleSnapshotInstalled(index uint64) {
 	a.Applier.HandleSnapshotInstalled(index)
 	w.tracef("%s installs snapshot %d, revision %d", g, index, g.machine().KV().Rev())
 	w.stats[snapshotsCount]++
-	g.installing, g.appliedIndex = true, index
+	g.appliedIndex = index
 	g.installs++
 	g.durable.flushedIndex = max(g.durable.flushedIndex, index)
 	g.oracle.afterSnapshotInstall(g, index)

@@ -54,8 +54,6 @@ type groupDriver struct {
 	// stepScheduled is set while stepLater has a compaction step pending.
 	stepScheduled bool
 
-	// installing is set from the installation of a snapshot until the Raft log has been reset.
-	installing bool
 	// installs counts the snapshots that were installed.
 	installs     int
 	appliedIndex uint64
@@ -214,8 +212,6 @@ func (g *groupDriver) checkState() {
 	switch {
 	case applied < g.appliedIndex:
 		w.failf("member %s: the applied index fell from %d to %d", g, g.appliedIndex, applied)
-	case !g.installing && applied > log.LastIndex():
-		w.failf("member %s: applied %d, beyond the log's last index %d", g, applied, log.LastIndex())
 	case s.AppliedIndex > s.CommitIndex:
 		w.failf("member %s: applied %d, committed %d", g, s.AppliedIndex, s.CommitIndex)
 	case log.FirstIndex() > g.durable.flushedIndex+1:

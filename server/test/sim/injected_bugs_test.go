@@ -101,6 +101,10 @@ const (
 	bugHungLeader injectedBug = "leader stays while its disk hangs"
 	// bugStalledLeader keeps a leader with a stalled apply loop from stepping down.
 	bugStalledLeader injectedBug = "leader stays while it applies nothing"
+	// bugApplyUncommitted makes a member with a slow WAL apply entries as soon as it receives them.
+	bugApplyUncommitted injectedBug = "entries applied ahead of their commit"
+	// bugWaitForOwnWAL applies an entry only once it is in the member's own WAL.
+	bugWaitForOwnWAL injectedBug = "apply waits for the local WAL"
 	// bugLateWrites keeps retrying a forwarded proposal that cannot be sent.
 	bugLateWrites injectedBug = "writes take effect long after their clients gave up"
 	// bugEndlessSnapshots truncates entries that a follower needs after its snapshot.
@@ -128,7 +132,7 @@ var allInjectedBugs = []injectedBug{
 	bugEarlySwitch, bugNoRevisionGap, bugPartialRestore, bugCompactionNotReported, bugForgetRevs, bugOrphanedImports,
 	bugHungLeader, bugStalledLeader, bugLateWrites, bugEndlessSnapshots, bugElectionOnDisconnect, bugNoAdmission,
 	bugSilentPeerIsEmpty, bugSoleMemberNoWait,
-	bugStaleChanges, bugSkippedRow,
+	bugStaleChanges, bugSkippedRow, bugApplyUncommitted, bugWaitForOwnWAL,
 }
 
 // injectLogBugs implements bugNoLogReset and bugForgetVote.

@@ -48,6 +48,8 @@ type member struct {
 	// hangsUntil is like stalledUntil, but lasts much longer, and also applies after random faults have
 	// stopped.
 	hangsUntil int64
+	// Until slowWALUntil, each sync of the WAL takes slowWALSync longer.
+	slowWALUntil, slowWALSync int64
 	// reconnectedAt is when all of the member's connections were last closed while its process stayed alive.
 	reconnectedAt int64
 	// lastWrite is the last write to the WAL, and lastSynced is the last one that was synced. hasBitFlip is

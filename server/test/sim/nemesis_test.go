@@ -37,6 +37,7 @@ var faults = []fault{
 	{"failing sync", 2, func(w *world, r *process) { r.m.disk.FailSyncAfter(w.rng.IntN(10)) }},
 	{"full disk", 1, fullDisk},
 	{"slow disk", 1, func(w *world, r *process) { r.m.slowUntil = w.now + w.jitter(2*second) }},
+	{"slow WAL", 4, slowWAL},
 	{"stalling disk", 2, func(w *world, r *process) { r.m.stalledUntil = w.now + w.jitter(1500*millisecond) }},
 	{"hanging disk", 1, hangingDisk},
 	{"flipped bit", 2, flipBit},

@@ -28,6 +28,8 @@ type network struct {
 	// snapshotDelay is added to the transfer time of each snapshot.
 	snapshotDelay int64
 	calls         peerCalls
+	// keepsOrder delivers messages in order, as a healthy TCP connection does.
+	keepsOrder bool
 }
 
 // connection is a connection from one process to another.
@@ -48,6 +50,9 @@ func (w *world) dropsMessage(from, to uint64) bool {
 }
 
 func (w *world) messageLatency() int64 {
+	if w.net.keepsOrder {
+		return w.p.delay
+	}
 	d := w.jitter(w.p.delay) + 50
 	if !w.healing && w.chance(w.p.lateRate) {
 		d += w.jitter(w.p.delay * 50)
@@ -110,7 +115,7 @@ func (p simTransport) Send(messages []*raftpb.Message) {
 		if !r.knowsAddress(to) || g.suppressesTransfer(m) {
 			continue
 		}
-		b, err := proto.Marshal(m)
+		b, err := proto.Marshal(w.overstateCommit(m))
 		if err != nil {
 			w.failf("encode a message: %v", err)
 		}

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
@@ -58,6 +59,8 @@ type groupOracle struct {
 	// leases whose keys these entries delete.
 	leasesBefore      []placementLeases
 	leasesWithDeletes []placementLease
+	// syncedOn lists the members whose WALs have made an entry durable.
+	syncedOn map[wal.Position][]uint64
 }
 
 type placementLeases struct {
@@ -127,6 +130,7 @@ func (t *groupOracle) beforeApply(g *groupDriver, a *raftgroup.ApplyBatch) {
 		if ok && was != id {
 			w.failf("member %s applies another entry at index %d: %+v, not %+v", g, e.GetIndex(), id, was)
 		}
+		g.checkDurableBeforeApply(e)
 		t.entries[e.GetIndex()] = id
 		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 			continue

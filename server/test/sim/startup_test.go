@@ -234,6 +234,10 @@ func (g *groupDriver) initLog() error {
 // recover reconciles the Raft log with the state machine, and checks that nothing durable is missing.
 func (g *groupDriver) recover() error {
 	g.checkRecovered()
+	for index := g.log().FirstIndex(); index <= g.log().LastIndex(); index++ { // An interrupted append may have survived.
+		term, _ := g.log().Term(index)
+		g.recordSynced(wal.Position{Index: index, Term: term})
+	}
 	applied, _ := g.opened.AppliedIndexAndTerm() // Everything in a newly opened engine is durable.
 	g.durable.flushedIndex = max(g.durable.flushedIndex, applied)
 	if err := raftgroup.ReconcileLogWithState(g.r.log, g.opened); err != nil {
@@ -250,6 +254,9 @@ func (g *groupDriver) checkRecovered() {
 	applied, _ := g.opened.AppliedIndexAndTerm()
 	if applied < d.flushedIndex {
 		w.failf("member %s starts at applied index %d, but %d was made durable", g, applied, d.flushedIndex)
+	}
+	if applied > g.log().LastIndex() {
+		w.stats[startsAheadCount]++
 	}
 	hard := g.log().HardState()
 	switch {

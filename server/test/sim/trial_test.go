@@ -22,6 +22,7 @@ type trial struct {
 var trials = []trial{
 	{"hung leader", true, bugHungLeader, nil, hungLeader},
 	{"idle leader", true, bugStalledLeader, nil, stalledLeader},
+	{"slow WAL", true, bugWaitForOwnWAL, fastCluster, oneSlowWAL},
 	{"closed connections", true, bugElectionOnDisconnect, nil, closedConnections},
 	{"late writes", true, bugLateWrites, nil, lateWrites},
 	{"returning follower", true, bugEndlessSnapshots, smallLog, returningFollower},

@@ -105,6 +105,8 @@ const (
 	recoveryPointsCount
 	betweenCount
 	gapsCount
+	appliedAheadCount
+	startsAheadCount
 	numCounts
 )
 
@@ -115,6 +117,7 @@ var countNames = [numCounts]string{
 	"keyspaces", "of them imported", "groups added", "keyspaces in them", "keyspaces moved", "keyspaces restored",
 	"names reused", "keyspaces undeleted",
 	"disks emptied", "trials", "recovery points archived", "revisions between them", "gaps in the archive",
+	"batches applied ahead of the WAL", "starts with the engine ahead",
 }
 
 func (s *stats) add(o stats) {
