@@ -73,7 +73,7 @@ var flagByName = indexByName(
 	limited("grpc-keepalive-min-time", atMost(5*time.Second)),
 	limited("cipher-suites", checkCipherSuites),
 	limited("audit-log", checkAuditLog),
-	passed("audit-level", "audit-exempt"),
+	passed("audit-level", "audit-exempt", "redirect-clients", "slow-leader-transfer"),
 
 	// The server alone validates these flags.
 	passed(

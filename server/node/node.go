@@ -16,6 +16,7 @@ import (
 	"metastore.io/metastore/server/node/listen"
 	"metastore.io/metastore/server/node/metrics"
 	"metastore.io/metastore/server/node/sizing"
+	"metastore.io/metastore/server/node/slowleader"
 	"metastore.io/metastore/server/node/storage"
 	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/peer"
@@ -58,6 +59,7 @@ type Node struct {
 	// it.
 	raftTickerStartTime time.Time
 	peerTransport       *peer.Transport
+	slowLeaderMonitor   *slowleader.Monitor
 	servers             *listen.Servers
 	api                 *rpc.Server
 	auditLog            *audit.Log
@@ -174,7 +176,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	for _, run := range []func(context.Context){
 		n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks,
 		n.runScrub, n.runLatentCorruptionExit, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount,
-		n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics, n.runIndexMemoryMonitor,
+		n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics, n.runIndexMemoryMonitor, n.runSlowLeaderMonitor,
 	} {
 		n.backgroundWG.Go(func() { run(background) })
 	}

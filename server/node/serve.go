@@ -29,6 +29,8 @@ func (n *Node) startServers(t listen.TLSConfigs, waitReady func()) error {
 	n.peerTransport.RegisterRoutes(peers)
 	n.peerTransport.RegisterTopRoute(peers, api.ServePeerTop)
 	n.peerTransport.RegisterVoterHealthRoute(peers, n.serveVoterHealth)
+	n.slowLeaderMonitor = n.newSlowLeaderMonitor()
+	n.peerTransport.RegisterLatencyRoutes(peers, n.slowLeaderMonitor.Measure)
 	peers.HandleFunc("GET "+peer.PathMembers, n.serveMemberList)
 	peers.Handle("/version", api.HTTPHandler())
 	peers.Handle(httpapi.DowngradeEnabledPath, api.DowngradeHandler())
@@ -60,6 +62,7 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 		NotServingDuringDefrag:  n.cfg.FeatureGates.Enabled(config.StopGRPCServiceOnDefrag),
 		EnableLatencyHistograms: n.cfg.MetricsLevel == "extensive",
 		MinLeaseTTLSeconds:      n.cfg.MinLeaseTTLSeconds(),
+		RedirectClients:         n.cfg.RedirectClients,
 		LeaderLossTimeout:       3 * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond,
 		SnapshotUploadDir:       n.dataDir.TmpPath(),
 		CheckFreeSpace:          n.resourceBudgets.CheckFreeSpace,

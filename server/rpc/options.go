@@ -63,6 +63,8 @@ type Options struct {
 	EnableLatencyHistograms bool
 	// MinLeaseTTLSeconds is the minimum lease TTL. Shorter requested TTLs are raised to it. The default is 1.
 	MinLeaseTTLSeconds int64
+	// RedirectClients sends etcd's Go clients to other members while this one is cut off.
+	RedirectClients bool
 	// LeaderLossTimeout is how long the member may be without a leader before it cancels the streams that
 	// require one (clientv3.WithRequireLeader). The default is 3 s, which is three election timeouts.
 	LeaderLossTimeout time.Duration

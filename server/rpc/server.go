@@ -188,6 +188,7 @@ func (s *Server) newDispatcher(grpcMetrics *callmetrics.GRPCMetrics) *dispatch.D
 		DefaultKeyspaceHosts: s.opts.DefaultKeyspaceHosts,
 		RejectUnknownHosts:   s.opts.RejectUnknownHosts,
 		HasTenants:           s.opts.HasTenants,
+		RedirectClients:      s.opts.RedirectClients,
 		LeaderLossTimeout:    s.opts.LeaderLossTimeout,
 		SlowRequestThreshold: s.opts.SlowRequestThreshold,
 		Codec:                s.services.Codec,

@@ -69,6 +69,8 @@ type Config struct {
 	ForceNewClusterToken       string
 	Discovery                  DiscoveryConfig
 	StrictReconfigCheck        bool
+	RedirectClients            bool
+	SlowLeaderTransfer         bool
 	PreVote                    bool
 	InitialElectionTickAdvance bool
 	HeartbeatIntervalMillis    uint
@@ -171,6 +173,8 @@ func Default() Config {
 		Discovery:                  defaultDiscoveryConfig(),
 		InitialClusterState:        "new",
 		InitialClusterToken:        "etcd-cluster",
+		RedirectClients:            true,
+		SlowLeaderTransfer:         true,
 		StrictReconfigCheck:        true,
 		PreVote:                    true,
 		InitialElectionTickAdvance: true,

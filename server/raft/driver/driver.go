@@ -207,10 +207,11 @@ type Driver struct {
 	leaderState        leaderState
 	peerDirectory      peerURLDirectory
 	// admissionGate is owned by the raft goroutine.
-	admissionGate admissionGate
-	catchUp       catchUpState
-	writeLoad     groupWriteLoad
-	proposalTimer proposalTimeoutTimer
+	admissionGate  admissionGate
+	catchUp        catchUpState
+	cutOffDetector cutOffDetector
+	writeLoad      groupWriteLoad
+	proposalTimer  proposalTimeoutTimer
 	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine.
 	groupSync groupSyncState
 	tickCount uint64

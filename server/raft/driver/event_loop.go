@@ -48,6 +48,7 @@ func (d *Driver) stepRaft(ticked bool) error {
 		d.checkpointLeases()
 		d.discoverLeader()
 		d.checkLeaderless()
+		d.checkCutOff()
 		d.tickLogRetention()
 		d.syncWithFirstGroup()
 		d.balanceLeaders()

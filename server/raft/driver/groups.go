@@ -113,7 +113,7 @@ func (g *Groups) GroupStatus() (all []raftgroup.GroupStatus) {
 		id := d.cfg.GroupID
 		index, term := d.LastLogPosition()
 		all = append(all, raftgroup.GroupStatus{
-			GroupID: id, Status: d.Status(), IsLeaderless: d.isLeaderless.Load(), KeyspaceCount: count[id],
+			GroupID: id, Status: d.Status(), KeyspaceCount: count[id],
 			SizeBytes:    d.stateMachine.Load().Size().UsedBytes,
 			LastLogIndex: index, LastLogTerm: term,
 		})

@@ -43,7 +43,13 @@ type keyspaceLeases struct {
 
 func (l *leaderState) init() { l.leaderChangedCh = make(chan struct{}) }
 
-// LeaderChanged returns a channel that is closed when the leader changes.
+// notify wakes the users of LeaderChanged. The caller holds mu.
+func (l *leaderState) notify() {
+	close(l.leaderChangedCh)
+	l.init()
+}
+
+// LeaderChanged returns a channel that is closed when the leader changes, or Status.IsCutOff does.
 func (d *Driver) LeaderChanged() <-chan struct{} {
 	d.leaderState.mu.Lock()
 	defer d.leaderState.mu.Unlock()
@@ -58,8 +64,11 @@ func (d *Driver) handleLeaderChange() {
 	d.leaderState.mu.Lock()
 	if s.LeaderID != d.leaderState.leaderID {
 		d.leaderState.leaderID = s.LeaderID
-		close(d.leaderState.leaderChangedCh)
-		d.leaderState.leaderChangedCh = make(chan struct{})
+		if s.LeaderID != 0 {
+			d.cutOffDetector.silentTicks = 0
+			d.cutOffDetector.isCutOff.Store(false)
+		}
+		d.leaderState.notify()
 	}
 	d.leaderState.mu.Unlock()
 	if !s.IsLeader() {
@@ -230,7 +239,7 @@ func (d *Driver) balanceLeaders() {
 		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge,
 			leaderBalanceIntervalElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
 		eligible := responsive && stable && s.MatchIndexByMember[id] >= prevCommitted &&
-			d.raftGroup.MemberMayHaveApplied(id, prevCommitted) &&
+			d.raftGroup.MemberMayHaveApplied(id, prevCommitted) && !d.raftGroup.MemberAvoidsLeadership(id) &&
 			s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID]
 		leadsFewest := target == 0 || groupsLed[id] < groupsLed[target]
 		if eligible && leadsFewest {

@@ -51,6 +51,8 @@ type Stats struct {
 	SlowApplyCount uint64
 	// LateHeartbeatCount counts the heartbeats that this member sent late as the leader.
 	LateHeartbeatCount uint64
+	// SlowLeaderTransferCount counts the transfers that Groups.HandOver has started.
+	SlowLeaderTransferCount uint64
 	// SlowReadIndexCount counts the ReadIndex requests that were retried for lack of a response.
 	// FailedReadIndexCount counts the linearizable reads that timed out or were canceled.
 	SlowReadIndexCount, FailedReadIndexCount uint64
@@ -61,6 +63,7 @@ type Stats struct {
 // statsCounters holds the atomic counters from which Driver.Stats builds its result.
 type statsCounters struct {
 	slowApplyCount, lateHeartbeatCount, failedReadCount atomic.Uint64
+	slowLeaderTransferCount                             atomic.Uint64
 	installingSnapshot                                  atomic.Bool
 }
 
@@ -68,8 +71,9 @@ type statsCounters struct {
 func (d *Driver) Stats() Stats {
 	return Stats{
 		SlowApplyCount: d.counters.slowApplyCount.Load(), LateHeartbeatCount: d.counters.lateHeartbeatCount.Load(),
-		FailedReadIndexCount: d.counters.failedReadCount.Load(),
-		SlowReadIndexCount:   d.raftGroup.Reads.RetryCount(), InstallingSnapshot: d.counters.installingSnapshot.Load(),
+		SlowLeaderTransferCount: d.counters.slowLeaderTransferCount.Load(),
+		FailedReadIndexCount:    d.counters.failedReadCount.Load(),
+		SlowReadIndexCount:      d.raftGroup.Reads.RetryCount(), InstallingSnapshot: d.counters.installingSnapshot.Load(),
 	}
 }
 

@@ -27,6 +27,9 @@ func (d *Driver) Status() raftgroup.Status {
 	// Read the learner role from the state machine, because the Raft group's status may predate a snapshot that
 	// was just installed.
 	s.IsLearner = m.IsLearner(d.cfg.ID)
+	s.IsLeaderless = d.isLeaderless.Load()
+	s.IsCutOff = d.cutOffDetector.isCutOff.Load()
+	s.IsElecting = s.LeaderID == 0 && !s.IsCutOff
 	s.PendingProposalCount, _ = d.raftGroup.Proposals.PendingAndFailedCounts()
 	return s
 }

@@ -76,6 +76,7 @@ type Group struct {
 	applyScheduler     applyScheduler
 	diskStallDetector  diskStallDetector
 	applyStallDetector applyStallDetector
+	peerHealth         peerHealth
 	// committedTerm is the highest term of any committed entry seen so far.
 	committedTerm uint64
 	// appliedTerm is the term of the last applied entry, and lastConfChangeIndex is the index of the last
@@ -154,6 +155,7 @@ func New(c Config) (*Group, error) {
 		applyStallDetector: applyStallDetector{electionTicks: c.ElectionTicks, appliedIndexByPeer: map[uint64]uint64{}},
 		proposalRetries:    proposalRetryQueue{electionTicks: c.ElectionTicks},
 		earlyElection:      earlyElection{preVoteEnabled: c.PreVote, timeoutTicks: 3 * c.ElectionTicks},
+		peerHealth:         peerHealth{avoidsLeadershipByPeer: map[uint64]bool{}},
 		applyScheduler:     applyScheduler{durableTerm: term, scheduledIndex: applied},
 	}
 	r.applyScheduler.releasedIndex.Store(applied)
@@ -178,6 +180,7 @@ func (r *Group) Tick() {
 
 // Step passes a message from a peer to Raft.
 func (r *Group) Step(m *raftpb.Message) error {
+	r.peerHealth.observe(m)
 	if m.GetType() == raftpb.MsgReadIndex && r.isReadIndexUnsafe() {
 		return nil // drop the ReadIndex request until this leader has committed an entry in its term; the sender retries
 	}
@@ -284,6 +287,9 @@ func (r *Group) Ready() (ReadyBatch, bool) {
 			votes = append(votes, m)
 		case m.GetType() == raftpb.MsgHeartbeatResp:
 			r.addAppliedIndexToHeartbeatResp(m)
+			if r.peerHealth.avoidsLeadership {
+				m.Reject = new(true)
+			}
 			w.Messages = append(w.Messages, m)
 		default:
 			w.Messages = append(w.Messages, m)

@@ -16,6 +16,11 @@ type Status struct {
 	// IsLearner is set if this member is not a voter. It is also set while a new member is waiting for its
 	// first snapshot, since it does not know its role yet.
 	IsLearner bool
+	// IsCutOff is set if this member has had no contact with a leader for an election timeout. IsElecting is set if it
+	// has lost its leader more recently, and is thus likely to have another soon. Package driver sets both.
+	IsCutOff, IsElecting bool
+	// IsLeaderless is set if the group has had no leader for longer than an election normally takes.
+	IsLeaderless bool
 	// PendingProposalCount is the number of this member's pending proposals.
 	PendingProposalCount int
 	// LeaderChangeCount counts the leader changes that this member has seen since it started.
@@ -32,8 +37,6 @@ func (s Status) IsLeader() bool { return s.LeaderID != 0 && s.LeaderID == s.ID }
 type GroupStatus struct {
 	GroupID state.GroupID
 	Status
-	// IsLeaderless is set if the group has had no leader for longer than an election normally takes.
-	IsLeaderless bool
 	// KeyspaceCount is the number of keyspaces in the group, excluding the default one.
 	KeyspaceCount int
 	SizeBytes     int64

@@ -42,6 +42,8 @@ type Metadata struct {
 	// RequestCounter counts requests for the client's API version. It is nil if that version is invalid.
 	RequestCounter prometheus.Counter
 	RequiresLeader bool
+	// FollowsRedirects is set if a member that is cut off may send the client to another.
+	FollowsRedirects bool
 	// PolicyAtLastCertCheck is the keyspace's access policy at the time the client's certificate was last
 	// accepted. The certificate is checked again only after the policy changes.
 	PolicyAtLastCertCheck atomic.Pointer[access.Policy]

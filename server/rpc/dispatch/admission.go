@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/call"
 	"metastore.io/metastore/server/rpc/policy"
 	"metastore.io/metastore/server/rpc/rpcerr"
@@ -23,12 +24,22 @@ const catchUpTimeout = 7 * time.Second
 // the errors that make its client try another member.
 func (k *Keyspace) admit(ctx context.Context, h *call.Metadata, request any) error {
 	m := h.Method
-	if !m.IsStream {
+	st := k.backend.Status()
+	if h.RequiresLeader && st.IsElecting {
+		if err := call.SuspendIfInline(ctx); err != nil {
+			return err
+		}
+		st = k.awaitElection(ctx)
+	}
+	if err := k.redirectIfCutOff(ctx, h, request, &st); err != nil {
+		return err
+	}
+	if !m.IsStream && !k.backend.IsCaughtUp() {
 		if err := k.awaitCatchUp(ctx, m); err != nil {
 			return err
 		}
+		st = k.backend.Status()
 	}
-	st := k.backend.Status()
 	if st.IsLearner && !m.Learner.Matches(request) {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
@@ -48,6 +59,23 @@ func (k *Keyspace) admit(ctx context.Context, h *call.Metadata, request any) err
 		}
 	}
 	return k.authorizer.CheckCaller(ctx, &m.Row, request)
+}
+
+// awaitElection returns the status after an election that has begun early, as after the leader's crash. An etcd member
+// would still believe in the old leader, and "no leader" would cancel the watches that are resuming here.
+func (k *Keyspace) awaitElection(ctx context.Context) raftgroup.Status {
+	for {
+		changed := k.backend.LeaderChanged()
+		st := k.backend.Status()
+		if !st.IsElecting {
+			return st
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return st
+		}
+	}
 }
 
 // awaitCatchUp applies the method's policy.CatchUpRule.

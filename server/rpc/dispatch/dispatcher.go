@@ -35,6 +35,7 @@ type Options struct {
 	RejectUnknownHosts   bool
 	HasTenants           func() bool
 
+	RedirectClients      bool
 	LeaderLossTimeout    time.Duration
 	SlowRequestThreshold time.Duration
 
@@ -126,5 +127,7 @@ func (d *Dispatcher) parseMetadata(ctx context.Context, m *call.Method) *call.Me
 	}
 	leader := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	h.RequiresLeader = len(leader) > 0 && leader[0] == rpctypes.MetadataHasLeader
+	isGoClient := len(version) > 0
+	h.FollowsRedirects = d.opts.RedirectClients && isGoClient
 	return h
 }

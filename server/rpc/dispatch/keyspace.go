@@ -40,8 +40,8 @@ type Keyspace struct {
 	authorizer *authz.Authorizer
 	gate       Gate
 	// setStatusHeaders serves policy.FailWithStatusHeaders.
-	setStatusHeaders  func(context.Context)
-	leaderLossMonitor leaderLossMonitor
+	setStatusHeaders func(context.Context)
+	streamMonitors   streamMonitors
 
 	// These maps are complete before the first RPC.
 	serviceByName        map[string]any
@@ -56,7 +56,7 @@ func (d *Dispatcher) NewKeyspace(b Backend, a *authz.Authorizer, g Gate, setStat
 		authorizer:           a,
 		gate:                 g,
 		setStatusHeaders:     setStatusHeaders,
-		leaderLossMonitor:    leaderLossMonitor{backend: b, leaderLossTimeout: d.opts.LeaderLossTimeout},
+		streamMonitors:       newStreamMonitors(b, d.opts.LeaderLossTimeout),
 		serviceByName:        map[string]any{},
 		unaryHandlerByMethod: map[string]grpc.UnaryHandler{},
 	}

@@ -5,14 +5,16 @@ import (
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"metastore.io/metastore/server/raft/raftgroup"
 )
 
-// leaderLossMonitor cancels the streams that require a leader once there has been no leader for
-// leaderLossTimeout. Its goroutine runs only while such streams exist.
+// leaderLossMonitor cancels its streams with cause whenever isLost has held for timeout. Its goroutine runs only while
+// it has streams.
 type leaderLossMonitor struct {
-	backend           Backend
-	leaderLossTimeout time.Duration
+	backend Backend
+	isLost  func(raftgroup.Status) bool
+	timeout time.Duration
+	cause   error
 
 	mu               sync.Mutex
 	cancelByStreamID map[uint64]context.CancelCauseFunc
@@ -50,20 +52,20 @@ func (l *leaderLossMonitor) unregisterStream(id uint64) {
 }
 
 func (l *leaderLossMonitor) run(ctx context.Context) {
-	timer := time.NewTimer(l.leaderLossTimeout)
-	defer timer.Stop()
+	var lost <-chan time.Time
 	for {
 		changed := l.backend.LeaderChanged()
-		var lost <-chan time.Time
-		if l.backend.Status().LeaderID == 0 {
-			timer.Reset(l.leaderLossTimeout)
-			lost = timer.C
+		if !l.isLost(l.backend.Status()) {
+			lost = nil
+		} else if lost == nil {
+			lost = time.After(l.timeout)
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
 		case <-lost:
+			lost = nil
 			l.cancelAllStreams()
 		}
 	}
@@ -73,6 +75,6 @@ func (l *leaderLossMonitor) cancelAllStreams() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, cancel := range l.cancelByStreamID {
-		cancel(rpctypes.ErrGRPCNoLeader)
+		cancel(l.cause)
 	}
 }

@@ -44,11 +44,11 @@ func (d *Dispatcher) serveStream(k *Keyspace, m *call.Method, srv any, ss grpc.S
 	if err := k.admit(ctx, h, nil); err != nil {
 		return err
 	}
-	if h.RequiresLeader {
+	if monitor := k.streamMonitors.monitorFor(h); monitor != nil {
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
 		defer cancel(nil)
-		release := k.leaderLossMonitor.registerStream(cancel)
+		release := monitor.registerStream(cancel)
 		defer release()
 	}
 	stream.ctx = ctx

@@ -19,6 +19,9 @@ type Row struct {
 	Learner RequestFilter
 	// BeforeCatchUp says what a restarted member does with a call until it has caught up.
 	BeforeCatchUp CatchUpRule
+	// Redirect selects the unary requests that a member sends elsewhere while it is cut off. They must need a leader,
+	// and must not be about this member.
+	Redirect RequestFilter
 	// Data says which of the keyspace's data the method uses.
 	Data DataKind
 	// Audit says how requests are recorded. Without it, the method denies every call.

@@ -15,30 +15,38 @@ var ByMethod = map[string]*Row{
 	pb.KV_Range_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: KeyData, Learner: isSerializableRange,
 		ReadOnly: everyRequest, ManyKeys: isListRange, ReplicaControl: isRevisionProbe,
-		Audit: AuditRead,
+		Redirect: isLinearizableRange, Audit: AuditRead,
 	},
 	pb.KV_RangeStream_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: KeyData, SendTimeout: true, Audit: AuditRead,
 	},
 	pb.KV_Put_FullMethodName: {
-		Caller: CheckedOnApply, Tenants: true, Data: KeyData, Audit: AuditWrite,
+		Caller: CheckedOnApply, Tenants: true, Data: KeyData, Redirect: everyRequest, Audit: AuditWrite,
 	},
 	pb.KV_DeleteRange_FullMethodName: {
-		Caller: CheckedOnApply, Tenants: true, Data: KeyData, Audit: AuditWrite,
+		Caller: CheckedOnApply, Tenants: true, Data: KeyData, Redirect: everyRequest, Audit: AuditWrite,
 	},
 	pb.KV_Txn_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: KeyData, ReadOnly: isReadOnlyTxn,
-		Audit: AuditWrite.unless(isReadOnlyTxn),
+		Redirect: isLinearizableTxn, Audit: AuditWrite.unless(isReadOnlyTxn),
 	},
-	pb.KV_Compact_FullMethodName: {Caller: RootRole, Tenants: true, Audit: AuditAdmin},
+	pb.KV_Compact_FullMethodName: {
+		Caller: RootRole, Tenants: true, Redirect: everyRequest, Audit: AuditAdmin,
+	},
 
 	pb.Watch_Watch_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: KeyData, Audit: AuditRead,
 	},
 
-	pb.Lease_LeaseGrant_FullMethodName:      {Caller: AnyUser, Tenants: true, Data: LeaseData, Audit: AuditWrite},
-	pb.Lease_LeaseRevoke_FullMethodName:     {Caller: AnyUser, Tenants: true, Data: LeaseData, Audit: AuditWrite},
-	pb.Lease_LeaseTimeToLive_FullMethodName: {Caller: AnyUser, Tenants: true, Data: LeaseData, Audit: AuditRead},
+	pb.Lease_LeaseGrant_FullMethodName: {
+		Caller: AnyUser, Tenants: true, Data: LeaseData, Redirect: everyRequest, Audit: AuditWrite,
+	},
+	pb.Lease_LeaseRevoke_FullMethodName: {
+		Caller: AnyUser, Tenants: true, Data: LeaseData, Redirect: everyRequest, Audit: AuditWrite,
+	},
+	pb.Lease_LeaseTimeToLive_FullMethodName: {
+		Caller: AnyUser, Tenants: true, Data: LeaseData, Redirect: everyRequest, Audit: AuditRead,
+	},
 	pb.Lease_LeaseKeepAlive_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: LeaseData, Audit: AuditRead,
 	},
@@ -102,7 +110,7 @@ var ByMethod = map[string]*Row{
 		Caller: Anyone, Tenants: true, ReplicaControl: everyRequest, Audit: AuditRead,
 	},
 	pb.Auth_Authenticate_FullMethodName: {
-		Caller: Anyone, Tenants: true, ReplicaControl: everyRequest, Audit: AuditLogin,
+		Caller: Anyone, Tenants: true, ReplicaControl: everyRequest, Redirect: everyRequest, Audit: AuditLogin,
 	},
 	pb.Auth_UserGet_FullMethodName:  {Caller: CheckedByHandler, Tenants: true, Audit: AuditRead},
 	pb.Auth_UserList_FullMethodName: {Caller: CheckedByHandler, Tenants: true, Audit: AuditRead},
@@ -223,6 +231,10 @@ var ByMethod = map[string]*Row{
 func everyRequest(any) bool { return true }
 
 func isSerializableRange(r any) bool { return r.(*pb.RangeRequest).Serializable }
+
+func isLinearizableRange(r any) bool { return !isSerializableRange(r) }
+
+func isLinearizableTxn(r any) bool { return !txn.IsSerializable(r.(*pb.TxnRequest)) }
 
 func isListRange(request any) bool {
 	r := request.(*pb.RangeRequest)

@@ -209,7 +209,7 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 		return nil, err
 	}
 	defer func(begin time.Time) { s.member.RequestMetrics.ObserveRequest("ReadonlyTxn", time.Since(begin), err) }(time.Now())
-	m, err := s.KeyspaceForRead(ctx, allRangesSerializable(r))
+	m, err := s.KeyspaceForRead(ctx, txn.IsSerializable(r))
 	if err != nil {
 		return nil, err
 	}
@@ -228,20 +228,6 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 	}
 	s.fillResponseHeader(resp.Header)
 	return resp, nil
-}
-
-// allRangesSerializable reports whether a read-only transaction may be served without a linearizable read: it
-// must contain at least one range, and all its ranges must be serializable. Compares have no serializable
-// flag, so a transaction with only compares is linearizable.
-func allRangesSerializable(r *pb.TxnRequest) bool {
-	for _, ops := range [][]*pb.RequestOp{r.Success, r.Failure} {
-		for _, op := range ops {
-			if !op.GetRequestRange().GetSerializable() {
-				return false
-			}
-		}
-	}
-	return len(r.Success)+len(r.Failure) > 0
 }
 
 // Compact returns as soon as the compaction is applied. From then on, reads and hashes exclude the compacted

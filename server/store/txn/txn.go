@@ -19,6 +19,20 @@ func CheckRevision(rev, current, compacted int64) error {
 	return nil
 }
 
+// IsSerializable reports whether a read-only transaction may be served without a linearizable read: it
+// must contain at least one range, and all its ranges must be serializable. Compares have no serializable
+// flag, so a transaction with only compares is linearizable.
+func IsSerializable(r *pb.TxnRequest) bool {
+	for _, ops := range [][]*pb.RequestOp{r.Success, r.Failure} {
+		for _, op := range ops {
+			if !op.GetRequestRange().GetSerializable() {
+				return false
+			}
+		}
+	}
+	return len(r.Success)+len(r.Failure) > 0
+}
+
 // IsReadOnly reports whether a transaction contains only range requests, so that it can be served without a
 // Raft proposal. As in etcd, a transaction that contains a nested one always counts as a write, and is
 // therefore rejected during a CORRUPT alarm.

@@ -1,0 +1,39 @@
+package raftgroup
+
+import "go.etcd.io/raft/v3/raftpb"
+
+// peerHealth is what heartbeats say about the other members, beyond Raft's own use of them.
+type peerHealth struct {
+	// contactID is the result of the next TakeContact.
+	contactID uint64
+	// avoidsLeadership is sent in the Reject field of heartbeat responses, which Raft does not use there.
+	avoidsLeadership       bool
+	avoidsLeadershipByPeer map[uint64]bool
+}
+
+func (h *peerHealth) observe(m *raftpb.Message) {
+	switch m.GetType() {
+	case raftpb.MsgHeartbeatResp:
+		h.avoidsLeadershipByPeer[m.GetFrom()] = m.GetReject()
+		h.contactID = m.GetFrom()
+	case raftpb.MsgHeartbeat, raftpb.MsgApp:
+		h.contactID = m.GetFrom()
+	default:
+	}
+}
+
+// TakeContact returns the leader that this member has heard from since the last call, or on the leader a follower that
+// has responded. It returns 0 if there is none.
+func (r *Group) TakeContact() uint64 {
+	id := r.peerHealth.contactID
+	r.peerHealth.contactID = 0
+	return id
+}
+
+// AvoidLeadership sets what MemberAvoidsLeadership reports on the leader. It does not affect elections.
+func (r *Group) AvoidLeadership(avoid bool) { r.peerHealth.avoidsLeadership = avoid }
+
+// MemberAvoidsLeadership reports whether a follower has asked not to be given the leadership.
+func (r *Group) MemberAvoidsLeadership(id uint64) bool {
+	return r.peerHealth.avoidsLeadershipByPeer[id]
+}
