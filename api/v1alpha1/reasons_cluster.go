@@ -199,7 +199,7 @@ const (
 	// index has reached its memory limit and raised NOSPACE.
 	ReasonCompactingIndex = "CompactingIndex"
 	// ReasonIndexMemoryFull means that a member's key index has reached its memory limit, and compaction cannot
-	// free enough. Increase spec.resources.limits.memory, or delete keys.
+	// free enough. Increase the memory limit in spec.resources, or delete keys.
 	ReasonIndexMemoryFull = "IndexMemoryFull"
 	// ReasonDefragPending means that a member is about to be defragmented after a NOSPACE alarm.
 	ReasonDefragPending = "Fragmented"

@@ -66,9 +66,9 @@ func (m *Manager) Run(ctx context.Context) {
 		case <-m.wake:
 			ticks = 0
 		}
-		q, isProtected := m.quotaOf(m.opts.Default)
+		q, _ := m.quotaOf(m.opts.Default)
 		m.compactForIndexMemory(ctx, q)
-		if isProtected {
+		if m.opts.Enabled { // without a quota, there is still the key index's alarm to disarm
 			m.check(ctx, q)
 		}
 		if ticks%tenantCheckTicks == 0 {
