@@ -62,10 +62,11 @@ var restricted = map[string][]string{
 	"operator/member/membertest":     {},
 	"hack/test/freeport":             {"hack", "server/test"},
 	"hack/test/cgroup":               {"hack", "server/test"},
+	"hack/test/fault":                {"hack", "server/test"},
 }
 
 // testHelpers lists the packages that the tests of every component may import.
-var testHelpers = []string{"hack/test/cgroup", "hack/test/freeport", "hack/test/userenv"}
+var testHelpers = []string{"hack/test/cgroup", "hack/test/fault", "hack/test/freeport", "hack/test/userenv"}
 
 // oracle is etcd's server. Tests compare against it, but production code must not depend on it,
 // except for message packages and the proxies behind two subcommands.

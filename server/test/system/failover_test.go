@@ -27,7 +27,7 @@ func TestLeaderSurvivesClosedConnections(t *testing.T) {
 	w := startTimedWriters(t, member.AllExcept(members, leader))
 	for range 5 {
 		w.await(100)
-		l.closeConnections(slices.Index(members, leader))
+		l.CloseConnections(slices.Index(members, leader))
 	}
 	w.await(100)
 	w.end()

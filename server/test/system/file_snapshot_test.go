@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -18,7 +19,7 @@ const sendsTableFiles = `"table-files":true`
 
 // startWithLaggingMember returns a RocksDB cluster with 4 MiB of table files, and its member that is stopped and
 // needs a snapshot.
-func startWithLaggingMember(t *testing.T, lagEngine string) (l *links, leader, follower, lag *member.Member) {
+func startWithLaggingMember(t *testing.T, lagEngine string) (l *fault.Links, leader, follower, lag *member.Member) {
 	t.Helper()
 	if !slices.Contains(member.StorageEngines(), "rocksdb") {
 		t.Skip("only RocksDB sends table files")
@@ -68,7 +69,7 @@ func TestFaultsInterruptedFileSnapshot(t *testing.T) {
 			t.Parallel()
 			l, leader, follower, lag := startWithLaggingMember(t, "rocksdb")
 			members := []*member.Member{leader, follower, lag}
-			l.setFault(len(members), link{rate: 256 << 10}, linksTo(2))
+			l.SetFault(len(members), fault.Link{Rate: 256 << 10}, fault.LinksTo(2))
 			lag.Start()
 			awaitEngineFiles(t, lag, "2/*.sst", func(files []string) bool { return len(files) > 0 })
 			killed := lag
@@ -78,7 +79,7 @@ func TestFaultsInterruptedFileSnapshot(t *testing.T) {
 				}
 			}
 			killed.Kill()
-			l.heal()
+			l.Heal()
 			killed.Start()
 			member.Eventually(t, member.StartTimeout, func() error { return linearizableRead(member.Connect(t, lag)) })
 			member.RequireEqualKVHashes(t, members)

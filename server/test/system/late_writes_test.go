@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -26,7 +27,7 @@ func TestFaultsNoLateWrites(t *testing.T) {
 		for i, m := range members {
 			places[m] = i
 		}
-		l.setFault(len(members), link{refused: true}, func(from, to int) bool { return from == places[apart] && to == places[leader] })
+		l.SetFault(len(members), fault.Link{Refused: true}, func(from, to int) bool { return from == places[apart] && to == places[leader] })
 		member.Eventually(t, member.RequestTimeout, func() error {
 			for line := range strings.Lines(member.HTTPGet(t, "http://"+apart.ClientAddr+"/metrics")) {
 				if strings.HasPrefix(line, "etcd_network_active_peers{") && strings.HasSuffix(line, " 0\n") {
@@ -53,7 +54,7 @@ func TestFaultsNoLateWrites(t *testing.T) {
 		if _, err := elsewhere.Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", "new"); err != nil {
 			t.Fatal(err)
 		}
-		l.heal()
+		l.Heal()
 		if err := <-patient; err != nil {
 			t.Logf("the write that waited: %v", err)
 		}

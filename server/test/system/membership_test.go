@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
@@ -187,7 +188,7 @@ func TestLateFirstStartWithHighLatency(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.StorageEngines()[0], 3, "--heartbeat-interval=300", "--election-timeout=3000")
 	links := connectByRelays(t, members)
-	links.setFault(3, link{delay: 150 * time.Millisecond}, allLinks)
+	links.SetFault(3, fault.Link{Delay: 150 * time.Millisecond}, fault.AllLinks)
 	early, late := members[:2], members[2]
 	member.StartAll(early)
 	if _, err := member.Connect(t, early...).Put(member.ContextWithTimeout(t, member.RequestTimeout), "k", "v"); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -19,7 +20,7 @@ import (
 // therefore drop, delay, duplicate and reorder individual packets, which the kernel's TCP has to handle.
 // Clients use Unix sockets, which work across namespaces.
 type packetNetwork struct {
-	*links
+	*fault.Links
 	// tunnels has each member's TUN device, by member index. It is the only route out of the namespace.
 	tunnels []*os.File
 }
@@ -35,13 +36,13 @@ var namespaces atomic.Int64
 
 // connectByPackets routes the peer traffic of a new cluster through a packetNetwork. It skips the test if it
 // lacks the privileges.
-func connectByPackets(t *testing.T, members []*member.Member) *links {
+func connectByPackets(t *testing.T, members []*member.Member) *fault.Links {
 	t.Helper()
 	needRoot(t, "ip")
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
 		t.Skipf("no tunnels: %v", err)
 	}
-	p := &packetNetwork{links: newLinks()}
+	p := &packetNetwork{Links: fault.NewLinks()}
 	sockets, err := os.MkdirTemp("", "metastore") // Unix socket paths must be short.
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +58,7 @@ func connectByPackets(t *testing.T, members []*member.Member) *links {
 	}
 	member.SetInitialCluster(members)
 	p.serve(t)
-	return p.links
+	return p.Links
 }
 
 func tunnelAddress(index int) string { return fmt.Sprintf("10.0.0.%d", index+1) }
@@ -149,20 +150,20 @@ func (p *packetNetwork) forward(from int, b []byte) {
 	if to < 0 || to >= len(p.tunnels) || to == from {
 		return
 	}
-	l, _ := p.between(from, to)
-	if l.cut || rand.Float64() < l.dropRate {
+	l, _ := p.Between(from, to)
+	if l.Cut || rand.Float64() < l.DropRate {
 		return
 	}
 	p.deliver(to, b, l)
-	if rand.Float64() < l.duplicateRate {
+	if rand.Float64() < l.DuplicateRate {
 		p.deliver(to, b, l)
 	}
 }
 
-func (p *packetNetwork) deliver(to int, b []byte, l link) {
-	d := l.latency()
-	if rand.Float64() < l.reorderRate {
-		d += reorderDelay
+func (p *packetNetwork) deliver(to int, b []byte, l fault.Link) {
+	d := l.Latency()
+	if rand.Float64() < l.ReorderRate {
+		d += fault.ReorderDelay
 	}
 	// If the kernel rejects a packet, it is simply lost.
 	if d == 0 {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -13,14 +14,14 @@ import (
 type faultyCluster struct {
 	*testing.T
 	members []*member.Member
-	links   *links
+	links   *fault.Links
 	h       *history
 }
 
 // eachNetwork runs a test once over TCP relays, which need no privileges, and once over a packet network,
 // which needs root.
 func eachNetwork(t *testing.T, n int, flags []string, test func(c *faultyCluster)) {
-	networks := map[string]func(*testing.T, []*member.Member) *links{"relays": connectByRelays, "packets": connectByPackets}
+	networks := map[string]func(*testing.T, []*member.Member) *fault.Links{"relays": connectByRelays, "packets": connectByPackets}
 	for _, name := range []string{"relays", "packets"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // These tests mostly wait.
@@ -38,8 +39,8 @@ func eachNetwork(t *testing.T, n int, flags []string, test func(c *faultyCluster
 	}
 }
 
-func (c *faultyCluster) setFault(fault link, selected func(from, to int) bool) {
-	c.links.setFault(len(c.members), fault, selected)
+func (c *faultyCluster) setFault(link fault.Link, selected func(from, to int) bool) {
+	c.links.SetFault(len(c.members), link, selected)
 }
 
 func (c *faultyCluster) indexOf(m *member.Member) int { return slices.Index(c.members, m) }
@@ -47,7 +48,7 @@ func (c *faultyCluster) indexOf(m *member.Member) int { return slices.Index(c.me
 // heal restores all links, and waits until every member serves its clients.
 func (c *faultyCluster) heal(after string) {
 	c.Helper()
-	c.links.heal()
+	c.links.Heal()
 	began := time.Now()
 	c.h.nextRound()
 	c.h.awaitProgressAt(10, c.members...)
@@ -73,14 +74,14 @@ func (c *faultyCluster) checkUnavailable(members, rest []*member.Member) {
 // partitionRounds returns how many times each partition is repeated.
 func partitionRounds() int { return max(1, *faultCycles/50) }
 
-var cut = link{cut: true}
+var cut = fault.Link{Cut: true}
 
 // isolateLeader checks that a partitioned leader serves no requests, and that the other members continue
 // without it.
 func (c *faultyCluster) isolateLeader() {
 	old := member.Leader(c.T, c.members)
 	rest := member.AllExcept(c.members, old)
-	c.setFault(cut, linksOf(c.indexOf(old)))
+	c.setFault(cut, fault.LinksOf(c.indexOf(old)))
 	member.Leader(c.T, rest)
 	c.checkUnavailable([]*member.Member{old}, rest)
 	c.heal("leader isolated")
@@ -88,7 +89,7 @@ func (c *faultyCluster) isolateLeader() {
 
 // halfIsolateLeader checks that a leader is replaced when it cannot send, or cannot receive.
 func (c *faultyCluster) halfIsolateLeader() {
-	for name, half := range map[string]func(int) func(int, int) bool{"leader mute": linksFrom, "leader deaf": linksTo} {
+	for name, half := range map[string]func(int) func(int, int) bool{"leader mute": fault.LinksFrom, "leader deaf": fault.LinksTo} {
 		old := member.Leader(c.T, c.members)
 		rest := member.AllExcept(c.members, old)
 		c.setFault(cut, half(c.indexOf(old)))
@@ -104,7 +105,7 @@ func (c *faultyCluster) halfIsolateLeader() {
 func (c *faultyCluster) cutOnePair() {
 	old := member.Leader(c.T, c.members)
 	rest := member.AllExcept(c.members, old)
-	c.setFault(cut, linksBetween(c.indexOf(old), c.indexOf(rest[0])))
+	c.setFault(cut, fault.LinksBetween(c.indexOf(old), c.indexOf(rest[0])))
 	c.h.awaitProgressAt(20, rest[1:]...)
 	c.heal("leader and one follower apart")
 }
@@ -112,7 +113,7 @@ func (c *faultyCluster) cutOnePair() {
 // cutAtRandom cuts changing sets of random links. The cluster does not have to be available meanwhile.
 func (c *faultyCluster) cutAtRandom() {
 	for range 4 {
-		c.setFault(cut, randomLinks(0.4))
+		c.setFault(cut, fault.RandomLinks(0.4))
 		c.hold(300*time.Millisecond + rand.N(700*time.Millisecond))
 		c.h.nextRound()
 	}
@@ -123,13 +124,13 @@ func (c *faultyCluster) cutAtRandom() {
 func (c *faultyCluster) flap() {
 	m := member.Leader(c.T, c.members)
 	for i := range 10 {
-		fault := link{reset: true}
+		link := fault.Link{Reset: true}
 		if i%4 == 0 {
-			fault = cut
+			link = cut
 		}
-		c.setFault(fault, linksOf(c.indexOf(m)))
+		c.setFault(link, fault.LinksOf(c.indexOf(m)))
 		c.hold(50*time.Millisecond + rand.N(200*time.Millisecond))
-		c.links.heal()
+		c.links.Heal()
 		c.hold(rand.N(200 * time.Millisecond))
 	}
 	c.heal("links of a member flapping")
@@ -161,7 +162,7 @@ func TestFaultsSplit(t *testing.T) {
 			rest := member.AllExcept(c.members, old)
 			rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 			few, many := []*member.Member{old, rest[0]}, rest[1:]
-			c.setFault(cut, linksAcross(map[int]bool{c.indexOf(few[0]): true, c.indexOf(few[1]): true}))
+			c.setFault(cut, fault.LinksAcross(map[int]bool{c.indexOf(few[0]): true, c.indexOf(few[1]): true}))
 			member.Leader(c.T, many)
 			c.checkUnavailable(few, many)
 			c.heal("two of five parted")
@@ -178,8 +179,8 @@ func TestFaultsSlowNetwork(t *testing.T) {
 	eachNetwork(t, 3, flags, func(c *faultyCluster) {
 		c.h.timeoutNanos.Store(int64(10 * time.Second))
 		c.h.latencySummary(c.members...)
-		fault := link{delay: 100 * time.Millisecond, jitter: 20 * time.Millisecond, dropRate: 0.02, duplicateRate: 0.02, reorderRate: 0.1}
-		c.setFault(fault, allLinks)
+		link := fault.Link{Delay: 100 * time.Millisecond, Jitter: 20 * time.Millisecond, DropRate: 0.02, DuplicateRate: 0.02, ReorderRate: 0.1}
+		c.setFault(link, fault.AllLinks)
 		for range partitionRounds() {
 			c.h.awaitProgressAt(8, c.members...)
 			c.h.nextRound()

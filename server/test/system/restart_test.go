@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -114,7 +115,7 @@ func TestCatchUpUnderWriteLoad(t *testing.T) {
 			m.Kill()
 		}
 		writeBytes(t, c, 3*catchUpBytes) // The peers truncate the entries that the stopped members need.
-		links.setFault(size, link{rate: slow}, func(_, to int) bool { return slices.Contains(away, members[to]) })
+		links.SetFault(size, fault.Link{Rate: slow}, func(_, to int) bool { return slices.Contains(away, members[to]) })
 		for _, m := range away {
 			m.Start()
 		}
@@ -131,7 +132,7 @@ func TestCatchUpUnderWriteLoad(t *testing.T) {
 				t.Fatal("a snapshot was there before the writes ended: this test shows nothing")
 			}
 		}
-		links.heal()
+		links.Heal()
 		for _, m := range away {
 			back := member.Connect(t, m)
 			member.Eventually(t, 2*member.StartTimeout, func() error { return linearizableRead(back) })

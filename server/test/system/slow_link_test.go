@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -23,7 +24,7 @@ func TestFaultsLargeRequestOnASlowLink(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.setFault(len(members), link{rate: sizeBytes / 7}, allLinks)
+		l.SetFault(len(members), fault.Link{Rate: sizeBytes / 7}, fault.AllLinks)
 		began := time.Now()
 		_, err = c.Put(member.ContextWithTimeout(t, member.RequestTimeout), key, strings.Repeat("x", sizeBytes))
 		t.Logf("after %s: %v", time.Since(began), err) // On a busy machine, the client may get a timeout.
