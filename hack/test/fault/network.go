@@ -1,4 +1,4 @@
-// Package fault injects network, disk and CPU faults into the members that a test or a benchmark starts. It needs no
+// Package fault injects network and disk faults into the members that a test or a benchmark starts. It needs no
 // privileges, and works with both MetaStore and etcd.
 package fault
 

@@ -3,6 +3,7 @@ package member
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/test/cgroup"
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/hack/test/freeport"
 )
 
@@ -57,6 +59,8 @@ type Member struct {
 	// Netns is the network namespace of the process, and Cgroup is its cgroup directory. If empty, each is
 	// inherited from the test.
 	Netns, Cgroup string
+	// Disk, if set, can delay the fsyncs of the process. The test is skipped where that is not supported.
+	Disk *fault.Disk
 	// Output collects the stdout and stderr of the process, across restarts.
 	Output *Output
 
@@ -134,7 +138,11 @@ func (m *Member) StartWithArgs(args []string) {
 	m.cmd.Env = append(m.cmd.Env, m.Env...)
 	m.cmd.Stdout = m.Output
 	m.cmd.Stderr = m.Output
-	if err := m.cmd.Start(); err != nil {
+	if err := m.Disk.Start(m.cmd); err != nil {
+		m.cmd = nil
+		if errors.Is(err, errors.ErrUnsupported) {
+			m.T.Skip(err)
+		}
 		m.T.Fatal(err)
 	}
 	exited := make(chan struct{})
