@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"testing"
@@ -38,7 +39,8 @@ func acknowledge(q *raftpb.Message) *raftpb.Message {
 // To balance leaders, a member hands over one of the groups that it leads. It does not choose a member whose
 // apply is stalled, which would transfer the group back, but it accepts older versions that do not report
 // their applied index. It does not choose a leaving member either, because that member would commit its own
-// removal and leave the group without a leader.
+// removal and leave the group without a leader. Nor does it return a group to a member that has handed over for being
+// slow.
 func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 	const hangs, unknown = 1, 0
 	const elected = 2 // the index of the new leader's first entry
@@ -47,13 +49,15 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 		applied    map[uint64]uint64
 		leaves     uint64 // a member ID, or 0 for none
 		snapshotTo uint64 // a member ID, or 0 for none
+		slow       uint64 // a member ID, or 0 for none
 		want       uint64 // a member ID, or 0 for none
 	}{
-		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 0, 2},
-		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 0, 3},
-		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0, 0, 0},
-		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown, 5: unknown, 6: unknown}, 2, 0, 3},
-		{"one receives a snapshot", map[uint64]uint64{2: unknown, 3: unknown}, 0, 3, 0},
+		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 0, 0, 2},
+		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 0, 0, 3},
+		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0, 0, 0, 0},
+		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown, 5: unknown, 6: unknown}, 2, 0, 0, 3},
+		{"one receives a snapshot", map[uint64]uint64{2: unknown, 3: unknown}, 0, 3, 0, 0},
+		{"one has handed over", map[uint64]uint64{2: unknown, 3: unknown}, 0, 0, 2, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			members := append([]uint64{1}, slices.Sorted(maps.Keys(c.applied))...)
@@ -104,6 +108,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 						}
 					case raftpb.MsgHeartbeat:
 						r.Index = proto.Uint64(c.applied[q.GetTo()])
+						r.Reject = proto.Bool(q.GetTo() == c.slow)
 					case raftpb.MsgTimeoutNow:
 						next = q.GetTo()
 						continue
@@ -121,6 +126,32 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 				t.Errorf("member %d gets the leadership, want %d", next, c.want)
 			}
 		})
+	}
+}
+
+func TestSlowMemberAsksNotToLead(t *testing.T) {
+	d := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
+	peers := &capturingPeers{sent: make(chan *raftpb.Message, 1000)}
+	m, err := d.StartManually(peers, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	for _, avoid := range []bool{true, false} {
+		d.cfg.Groups.AvoidLeadership(avoid)
+		var response *raftpb.Message
+		for range 3 {
+			d.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(5)})
+			if err := errors.Join(m.StepRaft(false), m.StepWAL()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for len(peers.sent) > 0 {
+			response = <-peers.sent
+		}
+		if response.GetType() != raftpb.MsgHeartbeatResp || response.GetReject() != avoid {
+			t.Errorf("after AvoidLeadership(%t), the member sends %v", avoid, response)
+		}
 	}
 }
 
