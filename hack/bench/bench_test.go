@@ -44,7 +44,7 @@ func TestMediansAndRatios(t *testing.T) {
 }
 
 func TestFlagsAndWorkloadSelection(t *testing.T) {
-	if all, short := parseWorkloads("all"), parseWorkloads("short"); len(all) != len(workloads) || len(short) == 0 ||
+	if all, short := parseWorkloads("all"), parseWorkloads("short"); len(all) != len(workloads)+len(sickScenarios) || len(short) == 0 ||
 		len(short) >= len(all) {
 		t.Errorf("all %v, short %v", all, short)
 	}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"metastore.io/metastore/hack/test/fault"
 )
 
 // report is the result of one run: the compared fields of the JSON output of "metastore bench", and the
@@ -63,6 +65,11 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 	}
 	srv.cgroupParent = s.cgroup
 	srv.memoryBytes = s.MemoryMiB << 20
+	scenario, isSick := findSickScenario(c.Workload)
+	srv.hasFaultyDisks = scenario.fault.needsDisks
+	if scenario.fault.needsRelays {
+		srv.links = fault.NewLinks()
+	}
 	running := &cluster{settings: s, server: srv, dir: dir}
 	running.members, err = srv.start(ctx, c.Members, dir, s.Pin)
 	defer func() { stop(running.members) }() // runs before the directory is removed
@@ -73,9 +80,12 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 	if err != nil {
 		return nil, err
 	}
-	if c.Workload == podsWorkload {
+	switch {
+	case isSick:
+		r, err = scenario.measure(ctx, running)
+	case c.Workload == podsWorkload:
 		r, err = measurePods(ctx, running)
-	} else {
+	default:
 		r, err = s.load(ctx, running.members, workloadArgs(c.Workload), dir)
 	}
 	if err != nil {

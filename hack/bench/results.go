@@ -93,6 +93,13 @@ func (r *results) fillMedians() {
 func (r *results) print(out io.Writer) error {
 	r.fillMedians()
 	for _, c := range r.Comparisons {
+		if _, isSick := findSickScenario(c.Workload); isSick {
+			fmt.Fprintf(out, "\n%s on %s; medians of %d runs (ratio to etcd in parentheses)", c.Workload, c.Disk, r.Settings.Rounds)
+			if err := c.printFigureTable(out); err != nil {
+				return err
+			}
+			continue
+		}
 		size := fmt.Sprintf("of %g s", r.Settings.Seconds)
 		if c.Workload == podsWorkload {
 			size = fmt.Sprintf("with %d pods, mTLS %t, incompressible %t", r.Settings.Pods, r.Settings.TLS, r.Settings.Incompressible)

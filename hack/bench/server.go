@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/test/cgroup"
+	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/hack/test/freeport"
 )
 
@@ -36,6 +38,9 @@ type server struct {
 	// If cgroupParent is set, each process runs in its own cgroup below it, limited to memoryBytes.
 	cgroupParent string
 	memoryBytes  int64
+	// If links is set, peer traffic passes through relays. hasFaultyDisks gives each member a fault.Disk.
+	links          *fault.Links
+	hasFaultyDisks bool
 }
 
 const clusterTokenFlag = "--initial-cluster-token=bench"
@@ -56,6 +61,10 @@ type member struct {
 	tls                      *mutualTLS // nil for plaintext
 	cmd                      *exec.Cmd
 	exited                   chan struct{} // closed when the process has exited
+	disk                     *fault.Disk   // nil unless fsyncs can be delayed
+	// With a relay, peerURL is the relay's, and the member listens on listenPeerURL.
+	listenPeerURL string
+	stopRelay     func()
 }
 
 // start starts a cluster of n members with data directories under dir, and waits until all are healthy. The
@@ -66,7 +75,11 @@ func (s *server) start(ctx context.Context, n int, dir string, pin bool) ([]*mem
 	}
 	var list []*member
 	for i := range n {
-		list = append(list, s.newMember(dir, fmt.Sprint("m", i)))
+		m := s.newMember(dir, fmt.Sprint("m", i))
+		if err := s.prepareFaults(m, i); err != nil {
+			return nil, err
+		}
+		list = append(list, m)
 	}
 	for i, m := range list {
 		if err := s.launch(m, list, "new", pin); err != nil {
@@ -94,6 +107,24 @@ func (s *server) newMember(dir, name string) *member {
 	}
 }
 
+// prepareFaults gives a member that has not started the disk and the relay that the workload needs.
+func (s *server) prepareFaults(m *member, index int) error {
+	if s.hasFaultyDisks {
+		m.disk = &fault.Disk{}
+	}
+	if s.links == nil {
+		return nil
+	}
+	address, stopRelay, err := s.links.StartRelay(index, strings.TrimPrefix(m.peerURL, "http://"))
+	if err != nil {
+		return fmt.Errorf("start a relay: %w", err)
+	}
+	m.listenPeerURL = m.peerURL
+	m.peerURL = "http://" + address
+	m.stopRelay = stopRelay
+	return nil
+}
+
 // launch starts the process of m, which is one of members. clusterState is "new" or "existing".
 func (s *server) launch(m *member, members []*member, clusterState string, pin bool) (err error) {
 	var cluster []string
@@ -102,7 +133,7 @@ func (s *server) launch(m *member, members []*member, clusterState string, pin b
 	}
 	argv := append([]string{s.binary, "--name=" + m.name, "--data-dir=" + m.dir,
 		"--listen-client-urls=" + m.clientURL, "--advertise-client-urls=" + m.clientURL,
-		"--listen-peer-urls=" + m.peerURL, "--initial-advertise-peer-urls=" + m.peerURL,
+		"--listen-peer-urls=" + cmp.Or(m.listenPeerURL, m.peerURL), "--initial-advertise-peer-urls=" + m.peerURL,
 		"--initial-cluster=" + strings.Join(cluster, ","), "--initial-cluster-state=" + clusterState}, commonFlags...)
 	m.httpURL = m.clientURL
 	if s.tls != nil {
@@ -155,7 +186,7 @@ func (m *member) run(logName string) error {
 	}
 	defer log.Close() // the child process has its own descriptor
 	m.cmd.Stdout, m.cmd.Stderr = log, log
-	if err := m.cmd.Start(); err != nil {
+	if err := m.disk.Start(m.cmd); err != nil {
 		return err
 	}
 	go func() {
@@ -227,6 +258,9 @@ func stop(list []*member) {
 		case <-limit:
 			_ = m.cmd.Process.Kill()
 			<-m.exited
+		}
+		if m.stopRelay != nil {
+			m.stopRelay()
 		}
 		if m.cgroupDir != "" {
 			_ = os.Remove(m.cgroupDir) // an empty cgroup that remains uses no resources

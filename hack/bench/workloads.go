@@ -92,6 +92,9 @@ func workloadNames(short bool) (names []string) {
 			names = append(names, w.name)
 		}
 	}
+	if !short {
+		names = append(names, sickScenarioNames()...)
+	}
 	return names
 }
 
@@ -100,6 +103,8 @@ func parseWorkloads(list string) []string {
 	switch list {
 	case "short", "":
 		return workloadNames(true)
+	case sickWorkloads:
+		return sickScenarioNames()
 	case "all":
 		return workloadNames(false)
 	}
