@@ -72,7 +72,8 @@ func parse(args []string) (s settings, err error) {
 	fs.StringVar(&s.MetaStore, "metastore", "bin/metastore", "path to the MetaStore binary, which is also the load generator")
 	fs.StringVar(&s.Bare, "bare", "", "path to the hack/bench/bare binary, a baseline for the put workloads")
 	engines := fs.String("engine", "rocksdb,memory", "comma-separated MetaStore storage engines")
-	names := fs.String("workload", "short", "short, all, sick-member, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
+	names := fs.String("workload", "short",
+		"short, all, sick-member, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
 	fs.IntVar(&s.Rounds, "rounds", 5, "number of runs per server and workload")
 	fs.Float64Var(&s.Seconds, "seconds", 2, "duration of one run, in seconds")
 	members := fs.String("members", "1", "1, 3 or 1,3")

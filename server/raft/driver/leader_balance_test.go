@@ -141,7 +141,9 @@ func TestSlowMemberAsksNotToLead(t *testing.T) {
 		d.cfg.Groups.AvoidLeadership(avoid)
 		var response *raftpb.Message
 		for range 3 {
-			d.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(5)})
+			d.ReceiveMessage(&raftpb.Message{
+				Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(5),
+			})
 			if err := errors.Join(m.StepRaft(false), m.StepWAL()); err != nil {
 				t.Fatal(err)
 			}

@@ -27,7 +27,8 @@ func TestFaultsNoLateWrites(t *testing.T) {
 		for i, m := range members {
 			places[m] = i
 		}
-		l.SetFault(len(members), fault.Link{Refused: true}, func(from, to int) bool { return from == places[apart] && to == places[leader] })
+		l.SetFault(len(members), fault.Link{Refused: true},
+			func(from, to int) bool { return from == places[apart] && to == places[leader] })
 		member.Eventually(t, member.RequestTimeout, func() error {
 			for line := range strings.Lines(member.HTTPGet(t, "http://"+apart.ClientAddr+"/metrics")) {
 				if strings.HasPrefix(line, "etcd_network_active_peers{") && strings.HasSuffix(line, " 0\n") {

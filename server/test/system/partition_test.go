@@ -179,7 +179,9 @@ func TestFaultsSlowNetwork(t *testing.T) {
 	eachNetwork(t, 3, flags, func(c *faultyCluster) {
 		c.h.timeoutNanos.Store(int64(10 * time.Second))
 		c.h.latencySummary(c.members...)
-		link := fault.Link{Delay: 100 * time.Millisecond, Jitter: 20 * time.Millisecond, DropRate: 0.02, DuplicateRate: 0.02, ReorderRate: 0.1}
+		link := fault.Link{
+			Delay: 100 * time.Millisecond, Jitter: 20 * time.Millisecond, DropRate: 0.02, DuplicateRate: 0.02, ReorderRate: 0.1,
+		}
 		c.setFault(link, fault.AllLinks)
 		for range partitionRounds() {
 			c.h.awaitProgressAt(8, c.members...)
