@@ -119,6 +119,16 @@ spec:
           {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota.{{ with printf `topk(1, metastore_prefix_size_bytes{job="metastore", namespace=%q, cluster=%q, keyspace="default"})` $labels.namespace $labels.cluster | query }}{{ with . | first | label "prefix" }} The largest prefix of its default keyspace is {{ . }}{{ end }}{{ end }}
         description: "Puts are rejected once the quota is reached. Compact the history (spec.server.autoCompaction), delete keys, or raise spec.server.quotaBackendBytes."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorequotanear
+    - alert: MetaStoreIndexMemoryNear
+      expr: |-
+        max by (namespace, cluster) (metastore_index_memory_bytes{job="metastore"} / (metastore_index_memory_limit_bytes{job="metastore"} > 0)) > 0.8
+      for: 10m
+      labels:
+        severity: warning
+      annotations:
+        summary: "The key index of {{ $labels.namespace }}/{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its memory limit."
+        description: "Puts are rejected once the limit is reached, even below the quota. Compact the history (spec.server.autoCompaction), delete keys, or raise spec.resources.limits.memory."
+        runbook_url: https://metastore.io/docs/monitoring.md#metastoreindexmemorynear
     - alert: MetaStorePrefixRestricted
       expr: |-
         max by (namespace, cluster) (metastore_quota_protection_restricted_prefixes{job="metastore"}) > 0

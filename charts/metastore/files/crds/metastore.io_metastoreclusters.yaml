@@ -2683,7 +2683,7 @@ spec:
                   quotaProtection:
                     description: |-
                       QuotaProtection keeps the store writable near a quota: members refuse new keys and growth only under the
-                      prefix that is growing, compact history early, and disarm NOSPACE themselves. It is also the default for
+                      largest prefixes, compact history early, and disarm NOSPACE themselves. It is also the default for
                       keyspaces. Servers up to 0.3.0 ignore it. A change causes a rolling restart.
                     type: boolean
                   snapshotCount:

@@ -109,7 +109,8 @@ func checkSizeHistory(t *testing.T, seed uint64) {
 	after := e.Size(h.rowBytes)
 	// The remaining rows get new neighbors, with which they compress a little differently.
 	tolerance := after.TotalBytes/20 + 32<<10
-	if excess := before.UsedBytes - after.TotalBytes; excess > before.OverstatedBytes+tolerance || -excess > before.UnderstatedBytes+tolerance {
+	if excess := before.UsedBytes - after.TotalBytes; excess > before.OverstatedBytes+tolerance ||
+		-excess > before.UnderstatedBytes+tolerance {
 		t.Errorf("%+v, but %d bytes after defragmentation", before, after.TotalBytes)
 	}
 	if after.OverstatedBytes+after.UnderstatedBytes > 32<<10 {
