@@ -190,12 +190,12 @@ func TestProtectionRaisesTheAlarmIfAllWritesFail(t *testing.T) {
 	c := clientFor(t, n, "127.0.0.1")
 	var err error
 	for i := 0; err == nil; i++ {
-		err = putRandom(t.Context(), c, fmt.Sprintf("/%d/%d/k", i%100, i/100), 3<<10)
+		err = putRandom(t.Context(), c, fmt.Sprintf("/registry/%d.io/%d/k", i%100, i/100), 3<<10)
 	}
 	if alarms := n.firstGroupDriver.Keyspace().Alarms(); !errors.Is(err, rpctypes.ErrNoSpace) || len(alarms) != 1 {
 		t.Fatalf("got %v and the alarms %v", err, alarms)
 	}
-	if _, err := c.Delete(t.Context(), "/1", clientv3.WithPrefix()); err != nil {
+	if _, err := c.Delete(t.Context(), "/registry/1", clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
 	}
 	awaitPut(t, c, "k")

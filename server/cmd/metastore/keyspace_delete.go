@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/copyspace"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -26,6 +27,8 @@ func (c *connectionFlags) newKeyspaceDeleteCommand() *cobra.Command {
 			text := fmt.Sprintf("Keyspace %s is deleted.\n", args[0])
 			switch {
 			case r.KeptUntil != 0:
+				text += fmt.Sprintf("Its data is purged at once if a member uses %d%% of its quota, or is short of disk space or memory.\n",
+					copyspace.EarlyPurgeQuotaPercent)
 				text += fmt.Sprintf("To recover it before %s, run: metastore keyspace undelete %s%s\n",
 					formatLocalTime(r.KeptUntil), args[0], connectionArgs(cmd))
 			case !now:
@@ -60,7 +63,8 @@ func (c *connectionFlags) newKeyspaceDeleteCommand() *cobra.Command {
 // keyspaceDeletionWarning returns the warning shown before a keyspace is deleted.
 func keyspaceDeletionWarning(name string, now, recoverable bool) string {
 	if recoverable {
-		return fmt.Sprintf("Clients of keyspace %s will be rejected. The keyspace can be undeleted for one day, and is then purged.", name)
+		return fmt.Sprintf("Clients of keyspace %s will be rejected. The keyspace can be undeleted for one day, "+
+			"unless a member is short of space or memory, and is then purged.", name)
 	}
 	text := fmt.Sprintf("Keyspace %s and all its data will be purged immediately and cannot be undeleted.", name)
 	if !now {

@@ -78,6 +78,9 @@ func printUsage(out io.Writer, r *metastorepb.UsageResponse) error {
 	fmt.Fprintf(w, "Keyspace %s, revision %d: %s\n", r.Keyspace, r.Revision, describeQuotaUse(r))
 	if r.NoSpace {
 		fmt.Fprintln(w, "The NOSPACE alarm is active, so writes that add data are refused.")
+		if r.SizeBytes < r.QuotaBytes/10*9 {
+			fmt.Fprintln(w, "If it returns after a disarm, a member's quota or the memory of its key index is full; its log says which.")
+		}
 	}
 	for _, prefix := range r.RestrictedPrefixes {
 		fmt.Fprintf(w, "Quota protection refuses new keys and growth under %s\n", metastorepb.PrefixLabel(prefix))

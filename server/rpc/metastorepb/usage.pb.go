@@ -106,7 +106,7 @@ type UsageResponse struct {
 	Keyspaces []*KeyspaceUsage `protobuf:"bytes,12,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	// Set while the NOSPACE alarm is active.
 	NoSpace bool `protobuf:"varint,13,opt,name=no_space,json=noSpace,proto3" json:"no_space,omitempty"`
-	// How much quota protection lets the largest resources grow, largest first. Empty if partial is set.
+	// How much quota protection lets the largest resources grow, largest first. Empty with partial or no_space.
 	Allowances    []*PrefixAllowance `protobuf:"bytes,14,rep,name=allowances,proto3" json:"allowances,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -134,7 +134,10 @@ func (m *Manager) Refusal(k Keyspace, puts []RestrictedPut) (refusal, err error)
 			if len(p.put.Value)-len(current.KVs[0].Value) <= p.toleranceBytes {
 				continue
 			}
-			what = fmt.Sprintf("values that grow by more than %d bytes", p.toleranceBytes)
+			what = "values that grow"
+			if p.toleranceBytes > 0 {
+				what += fmt.Sprintf(" by more than %d bytes", p.toleranceBytes)
+			}
 		}
 		m.refusedCount.Add(1)
 		return status.Errorf(codes.ResourceExhausted,

@@ -1,6 +1,7 @@
 package protection
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -11,10 +12,13 @@ import (
 
 const (
 	// A prefix with more than maxSiblings prefixes below it is crowded. Those are then IDs, such as /jobs/ID/, rather
-	// than kinds of objects.
-	maxSiblings = 200
+	// than kinds of objects, of which Kubernetes can have many more.
+	maxSiblings           = 16
+	maxKubernetesSiblings = 1000
 	// Below a crowded prefix, it takes 1/ownResourceDivisor of the live data to count separately.
-	ownResourceDivisor = 100
+	ownResourceDivisor = 20
+	// maxKubernetesRoots limits the control planes that are recognized under one quota.
+	maxKubernetesRoots = 4096
 )
 
 // Scope is a key prefix within a keyspace.
@@ -36,27 +40,46 @@ type resource struct {
 // resources holds all resources that are large enough to be in the usage tree, and their parents.
 type resources map[Scope]*resource
 
-// findResources divides the live data into resources. root has one child for each keyspace.
-func findResources(root *usage.Node) resources {
+// kubernetesRoots holds the values of kube-apiserver's --etcd-prefix other than the default.
+type kubernetesRoots map[Scope]bool
+
+// observe recognizes a root by a key that every control plane has.
+func (k kubernetesRoots) observe(keyspace string, key []byte) {
+	root, found := bytes.CutSuffix(key, []byte("namespaces/kube-system"))
+	if found && len(root) <= usage.MaxPrefixBytes && len(k) < maxKubernetesRoots {
+		k[Scope{keyspace, string(root)}] = true
+	}
+}
+
+func (k kubernetesRoots) has(s Scope) bool { return s.Prefix == "/registry/" || k[s] }
+
+// findResources divides the live data into resources.
+func findResources(m *measurement) resources {
 	all := resources{}
-	for _, keyspace := range root.Children {
-		all.add(Scope{Keyspace: keyspace.Prefix}, keyspace, root.LiveBytes/ownResourceDivisor)
+	for _, keyspace := range m.root.Children {
+		all.add(m, Scope{Keyspace: keyspace.Prefix}, keyspace, maxSiblings)
 	}
 	return all
 }
 
-func (all resources) add(p Scope, n *usage.Node, minSeparateBytes int64) {
+func (all resources) add(m *measurement, p Scope, n *usage.Node, siblingLimit int) {
 	r := &resource{Scope: p, liveBytes: n.LiveBytes}
 	all[p] = r
 	if _, isComplete := resourcePrefix(p.Prefix); isComplete {
 		r.tree = n
 		return
 	}
-	r.isCrowded = n.ChildCount > maxSiblings
+	if m.kubernetesRoots.has(p) {
+		siblingLimit = maxKubernetesSiblings
+	}
+	r.isCrowded = n.ChildCount > siblingLimit
 	for _, child := range n.Children {
-		if !r.isCrowded || child.LiveBytes >= minSeparateBytes {
+		scope := Scope{p.Keyspace, child.Prefix}
+		isLarge := child.LiveBytes >= m.root.LiveBytes/ownResourceDivisor
+		isRoot := child.Prefix == "/" || m.kubernetesRoots.has(scope)
+		if !r.isCrowded || isLarge || isRoot {
 			r.liveBytes -= child.LiveBytes
-			all.add(Scope{p.Keyspace, child.Prefix}, child, minSeparateBytes)
+			all.add(m, scope, child, siblingLimit)
 		}
 	}
 	if !r.isCrowded {

@@ -48,9 +48,10 @@ type scannedKeyspace struct {
 	compactedBytes int64
 }
 
-func scanKeyspace(k Keyspace, quotaBytes int64, pause func() error) (scannedKeyspace, error) {
+func scanKeyspace(k Keyspace, quotaBytes int64, roots kubernetesRoots, pause func() error) (scannedKeyspace, error) {
 	s := scannedKeyspace{Keyspace: k}
 	kv := k.Keyspace().KV()
+	name := k.Info().Name
 	rev := kv.Rev()
 	compactRev := kv.CompactRev()
 	ages := new(ageHistogram)
@@ -58,6 +59,7 @@ func scanKeyspace(k Keyspace, quotaBytes int64, pause func() error) (scannedKeys
 	err := kv.ScanUsage(nil, nil, func(key *mvcc.KeyUsage) {
 		s.rowBytes += key.Bytes()
 		if key.Keys > 0 {
+			roots.observe(name, key.Key)
 			tree.Add(key.Key, usage.Totals{LiveBytes: key.LiveBytes})
 		}
 		for _, row := range key.History {
@@ -69,7 +71,7 @@ func scanKeyspace(k Keyspace, quotaBytes int64, pause func() error) (scannedKeys
 		}
 	}, pause)
 	s.liveTree = tree.Finish()
-	s.liveTree.Prefix = k.Info().Name
+	s.liveTree.Prefix = name
 	if k.Keyspace().Availability() == state.Writable {
 		s.historyBytes = s.rowBytes - s.liveTree.LiveBytes - s.compactedBytes
 		s.halvingRev = rev - ages.medianAge(s.historyBytes)
@@ -89,8 +91,9 @@ func (m *Manager) scan(q quota, pause func() error) (_ measurement, all []scanne
 	}
 	size := q.owner.Keyspace().Size()
 	root := &usage.Node{}
+	roots := kubernetesRoots{}
 	for _, k := range keyspaces {
-		s, err := scanKeyspace(k, q.bytes, pause)
+		s, err := scanKeyspace(k, q.bytes, roots, pause)
 		if errors.Is(err, mvcc.ErrRetired) { // a replica is loading, or the keyspace was deleted
 			continue
 		} else if err != nil {
@@ -109,11 +112,12 @@ func (m *Manager) scan(q quota, pause func() error) (_ measurement, all []scanne
 	overstated := q.share(size.OverstatedBytes)
 	leastLive := max(q.share(size.UsedBytes)-overstated-atMost(rowBytes-root.LiveBytes), 0)
 	return measurement{
-		overstated: overstated,
-		quotaBytes: q.bytes,
-		used:       used,
-		live:       min(q.share(root.LiveBytes)*storedPerRowByte, leastLive+maxLiveErrorShare),
-		history:    min(atMost(historyBytes), used),
-		root:       root,
+		overstated:      overstated,
+		quotaBytes:      q.bytes,
+		used:            used,
+		live:            min(q.share(root.LiveBytes)*storedPerRowByte, leastLive+maxLiveErrorShare),
+		history:         min(atMost(historyBytes), used),
+		root:            root,
+		kubernetesRoots: roots,
 	}, all, nil
 }

@@ -45,7 +45,8 @@ type measurement struct {
 	// the most that a compaction could free. Compactions keep the history, and with it the error, below the free space.
 	live, history float64
 	// root has the live rows before compression, with one child for each keyspace, whose prefix is the keyspace's name.
-	root *usage.Node
+	root            *usage.Node
+	kubernetesRoots kubernetesRoots
 }
 
 // Allowance says how much a resource, or the dominant part of the largest one, may still grow.
@@ -85,7 +86,7 @@ func newVerdict(m measurement) *verdict {
 	fixed := m.used - m.history - m.overstated
 	v := &verdict{
 		measurement: m,
-		resources:   findResources(m.root),
+		resources:   findResources(&m),
 		minBytes:    m.quotaBytes/usage.Resolution + 1,
 		compactAt:   max(compactShare, fixed+(1-fixed)/2),
 	}

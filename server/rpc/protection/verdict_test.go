@@ -29,13 +29,15 @@ func (s sizes) spread(format string, count int, bytes int64) sizes {
 
 func (s sizes) verdict() *verdict {
 	b := usage.NewBuilder(testQuotaBytes, testQuotaBytes)
+	roots := kubernetesRoots{}
 	for _, key := range slices.Sorted(maps.Keys(s)) {
+		roots.observe("", []byte(key))
 		b.Add([]byte(key), usage.Totals{LiveBytes: s[key]})
 	}
 	tree := b.Finish()
 	live := float64(tree.LiveBytes) / testQuotaBytes
 	root := &usage.Node{Totals: tree.Totals, Children: []*usage.Node{tree}}
-	return newVerdict(measurement{quotaBytes: testQuotaBytes, used: live, live: live, root: root})
+	return newVerdict(measurement{quotaBytes: testQuotaBytes, used: live, live: live, root: root, kubernetesRoots: roots})
 }
 
 func (v *verdict) refuses(key string) bool {
@@ -53,7 +55,7 @@ func TestOnlyTheLargestResourcesAreRefused(t *testing.T) {
 		{"/registry/secrets/ci/%d", 10, 71, "/registry/secrets/ci/", "/registry/secrets/other/s"},
 		{"/registry/a.io/reports/ns%d/r", 300, 74, "/registry/a.io/reports/", "/registry/a.io/others/o"},
 		{"/registry/kind%d/ns/r", 6, 74, "/registry/kind0/", "/registry/kind6/ns/r"},
-		{"/jobs/%d/state", 300, 74, "/jobs/", "/locks/l"},
+		{"/jobs/%d/state", 30, 74, "/jobs/", "/locks/l"},
 		{"/jobs/%d/state", 9000, 74, "/jobs/", "/locks/l"},
 		{"/%d/a/b", 300, 74, "/", "flat"},
 		{"flat%d", 10, 74, "", "dir/key"},
@@ -70,6 +72,16 @@ func TestOnlyTheLargestResourcesAreRefused(t *testing.T) {
 			if v.refuses(key) {
 				t.Errorf("%s: %s is refused", c.format, key)
 			}
+		}
+	}
+}
+
+func TestSmallKubernetesResourcesDoNotCountTogether(t *testing.T) {
+	for _, root := range []string{"/registry/", "/kubernetes.io/"} {
+		s := sizes{root + "namespaces/kube-system": 100, root + "minions/n": percent, root + "a.io/widgets/w": 30 * percent}
+		v := s.spread(root+"group%d.io/kind/k", 300, 54*percent).verdict()
+		if !v.refuses(root+"a.io/widgets/new") || v.refuses(root+"minions/new") {
+			t.Errorf("%s: got %v", root, v.restricted)
 		}
 	}
 }

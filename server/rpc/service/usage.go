@@ -51,7 +51,7 @@ func (s *usageServer) Get(ctx context.Context, r *metastorepb.UsageRequest) (*me
 	}
 	var report mvcc.UsageReport
 	if err := s.runUsageScan(ctx, func(pause func() error) (err error) {
-		if !resp.Partial {
+		if !resp.Partial && !s.backend.Keyspace().IsOutOfSpace() {
 			if resp.Allowances, err = s.allowancesUnder(string(r.Prefix), keyLimit, pause); err != nil {
 				return err
 			}
