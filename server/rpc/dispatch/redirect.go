@@ -18,9 +18,26 @@ import (
 // the connection instead would also end serializable reads and backups, and reconnecting backs off for minutes.
 var errRedirect = status.Error(codes.Unavailable, "there is no connection available")
 
-// redirectDelay precedes each errRedirect. The client retries 100 times, so if no member has a leader, a request still
-// waits for one about as long as in etcd.
-const redirectDelay = 50 * time.Millisecond
+// A delay precedes each errRedirect, because the client gives up after 100 attempts. If no member has a leader, these
+// must last about as long as the request would wait in etcd: seven seconds, or until its deadline if the client
+// repeats it after a timeout.
+const (
+	minRedirectDelay = 50 * time.Millisecond
+	maxRedirectDelay = 2 * time.Second
+	// redirectDeadlineDivisor makes 100 attempts use 97% of the time until the deadline.
+	redirectDeadlineDivisor = 30
+)
+
+func redirectDelay(ctx context.Context, m *call.Method) time.Duration {
+	if !m.Repeatable {
+		return minRedirectDelay
+	}
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return maxRedirectDelay
+	}
+	return min(max(time.Until(deadline)/redirectDeadlineDivisor, minRedirectDelay), maxRedirectDelay)
+}
 
 // redirectIfCutOff sends an RPC to another member if this one cannot serve it.
 func (k *Keyspace) redirectIfCutOff(ctx context.Context, h *call.Metadata, request any, st *raftgroup.Status) error {
@@ -30,13 +47,15 @@ func (k *Keyspace) redirectIfCutOff(ctx context.Context, h *call.Metadata, reque
 	if err := call.SuspendIfInline(ctx); err != nil {
 		return err
 	}
-	if err := call.Sleep(ctx, redirectDelay); err != nil {
-		return err
+	for end := time.Now().Add(redirectDelay(ctx, h.Method)); time.Now().Before(end); {
+		if err := call.Sleep(ctx, min(minRedirectDelay, time.Until(end))); err != nil {
+			return err
+		}
+		if *st = k.backend.Status(); !st.IsCutOff {
+			return nil
+		}
 	}
-	if *st = k.backend.Status(); st.IsCutOff {
-		return errRedirect
-	}
-	return nil
+	return errRedirect
 }
 
 func mayRedirect(h *call.Metadata, request any, st *raftgroup.Status) bool {
@@ -53,28 +72,25 @@ func isRedirectedKeepAlive(h *call.Metadata) bool {
 }
 
 // streamMonitors end the streams that should continue on another member.
-type streamMonitors struct{ requireLeader, keepAlive, watch leaderLossMonitor }
+type streamMonitors struct{ requireLeader, keepAlive leaderLossMonitor }
 
 func newStreamMonitors(b Backend, leaderLossTimeout time.Duration) streamMonitors {
 	isLeaderless := func(s raftgroup.Status) bool { return s.LeaderID == 0 }
 	isCutOff := func(s raftgroup.Status) bool { return s.IsCutOff }
 	return streamMonitors{
 		requireLeader: leaderLossMonitor{backend: b, isLost: isLeaderless, timeout: leaderLossTimeout, cause: rpctypes.ErrGRPCNoLeader},
-		keepAlive:     leaderLossMonitor{backend: b, isLost: isCutOff, timeout: redirectDelay, cause: errRedirect},
-		// Resuming a watch is not free, and a member without a leader can still replay its history.
-		watch: leaderLossMonitor{backend: b, isLost: isCutOff, timeout: leaderLossTimeout, cause: errRedirect},
+		keepAlive:     leaderLossMonitor{backend: b, isLost: isCutOff, timeout: minRedirectDelay, cause: errRedirect},
 	}
 }
 
-// monitorFor returns the monitor of a stream, or nil. The client resumes only watches and keep-alives by itself.
+// monitorFor returns the monitor of a stream, or nil. Watches are not redirected, because a quiet one would resume
+// from a revision that may have been compacted since.
 func (m *streamMonitors) monitorFor(h *call.Metadata) *leaderLossMonitor {
 	switch {
 	case isRedirectedKeepAlive(h):
 		return &m.keepAlive
 	case h.RequiresLeader:
 		return &m.requireLeader
-	case h.FollowsRedirects && h.Method.FullName == pb.Watch_Watch_FullMethodName:
-		return &m.watch
 	}
 	return nil
 }

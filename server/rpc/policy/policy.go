@@ -22,6 +22,8 @@ type Row struct {
 	// Redirect selects the unary requests that a member sends elsewhere while it is cut off. They must need a leader,
 	// and must not be about this member.
 	Redirect RequestFilter
+	// Repeatable is set for a redirected method if etcd's Go client also repeats it after a timeout.
+	Repeatable bool
 	// Data says which of the keyspace's data the method uses.
 	Data DataKind
 	// Audit says how requests are recorded. Without it, the method denies every call.

@@ -15,7 +15,7 @@ var ByMethod = map[string]*Row{
 	pb.KV_Range_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: KeyData, Learner: isSerializableRange,
 		ReadOnly: everyRequest, ManyKeys: isListRange, ReplicaControl: isRevisionProbe,
-		Redirect: isLinearizableRange, Audit: AuditRead,
+		Redirect: isLinearizableRange, Repeatable: true, Audit: AuditRead,
 	},
 	pb.KV_RangeStream_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: KeyData, SendTimeout: true, Audit: AuditRead,
@@ -39,13 +39,16 @@ var ByMethod = map[string]*Row{
 	},
 
 	pb.Lease_LeaseGrant_FullMethodName: {
-		Caller: AnyUser, Tenants: true, Data: LeaseData, Redirect: everyRequest, Audit: AuditWrite,
+		Caller: AnyUser, Tenants: true, Data: LeaseData,
+		Redirect: everyRequest, Repeatable: true, Audit: AuditWrite,
 	},
 	pb.Lease_LeaseRevoke_FullMethodName: {
-		Caller: AnyUser, Tenants: true, Data: LeaseData, Redirect: everyRequest, Audit: AuditWrite,
+		Caller: AnyUser, Tenants: true, Data: LeaseData,
+		Redirect: everyRequest, Repeatable: true, Audit: AuditWrite,
 	},
 	pb.Lease_LeaseTimeToLive_FullMethodName: {
-		Caller: AnyUser, Tenants: true, Data: LeaseData, Redirect: everyRequest, Audit: AuditRead,
+		Caller: AnyUser, Tenants: true, Data: LeaseData,
+		Redirect: everyRequest, Repeatable: true, Audit: AuditRead,
 	},
 	pb.Lease_LeaseKeepAlive_FullMethodName: {
 		Caller: CheckedByHandler, Tenants: true, Data: LeaseData, Audit: AuditRead,
@@ -110,7 +113,8 @@ var ByMethod = map[string]*Row{
 		Caller: Anyone, Tenants: true, ReplicaControl: everyRequest, Audit: AuditRead,
 	},
 	pb.Auth_Authenticate_FullMethodName: {
-		Caller: Anyone, Tenants: true, ReplicaControl: everyRequest, Redirect: everyRequest, Audit: AuditLogin,
+		Caller: Anyone, Tenants: true, ReplicaControl: everyRequest,
+		Redirect: everyRequest, Repeatable: true, Audit: AuditLogin,
 	},
 	pb.Auth_UserGet_FullMethodName:  {Caller: CheckedByHandler, Tenants: true, Audit: AuditRead},
 	pb.Auth_UserList_FullMethodName: {Caller: CheckedByHandler, Tenants: true, Audit: AuditRead},
