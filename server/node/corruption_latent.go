@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/peer"
 )
 
@@ -120,6 +121,9 @@ func (n *Node) serveVoterHealth(ctx context.Context) (h peer.VoterHealth, err er
 	for _, d := range drivers {
 		if err := d.ReadBarrier(ctx); err != nil {
 			return h, fmt.Errorf("catch up in group %d: %w", d.Machine().Group(), err)
+		}
+		if err := driver.AwaitWAL(ctx, d); err != nil {
+			return h, err
 		}
 		voters := d.Machine().ConfState().Voters
 		if !slices.Contains(voters, id) {

@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/rpc/call"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/rpcerr"
@@ -29,6 +30,11 @@ func (m httpMemberAdapter) ProbeRead(ctx context.Context, serializable bool) err
 	k, err := m.services.KeyspaceForRead(ctx, serializable)
 	if err != nil {
 		return err
+	}
+	if !serializable {
+		if err := driver.AwaitWAL(ctx, m); err != nil {
+			return err
+		}
 	}
 	_, err = k.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true, Limit: 1})
 	if err != nil && !errors.Is(err, mvcc.ErrRetired) { // a member stays healthy while a replica loads a snapshot

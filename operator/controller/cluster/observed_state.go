@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -268,7 +269,8 @@ func (o *observedCluster) toPlannerMembers() []plan.Member {
 			f.Responsive = true
 			f.IsLeader = m.ID == leader
 			f.HasNoLeader = s.LeaderID == 0
-			f.LagEntries = committed - min(committed, s.AppliedIndex)
+			// A member with a slow disk applies entries before they are in its log.
+			f.LagEntries = committed - min(committed, s.AppliedIndex, cmp.Or(s.LastLogIndex, s.AppliedIndex))
 			f.DBSizeBytes = s.DBSizeBytes
 			f.DBSizeInUseBytes = s.DBUsedBytes
 			f.QuotaBytes = s.QuotaBytes

@@ -25,7 +25,7 @@ type diskStallDetector struct {
 func (d *diskStallDetector) isStalled() bool { return d.ticksSinceLastAppend >= d.electionTicks }
 
 // hungElectionTimeouts is how long a member hides a stalled disk from its clients by applying entries ahead. It then
-// stops, so that its health checks fail and nobody counts on it for a quorum, as a rolling restart would.
+// stops, which bounds a leader's backlog, and shows the fault to tools that probe it with ordinary requests.
 const hungElectionTimeouts = 5
 
 func (d *diskStallDetector) isHung() bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -73,7 +74,6 @@ func TestCutOffFollowerRedirectsClients(t *testing.T) {
 	for range requests {
 		expectVersion(ctx, t, c, requests)
 	}
-	expectVersions(t, watch, requests)
 	for servedBy := followerID; servedBy == followerID; {
 		r, ok := <-renewals
 		if !ok {
@@ -99,6 +99,7 @@ func TestCutOffFollowerRedirectsClients(t *testing.T) {
 	}
 
 	heal()
+	expectVersions(t, watch, requests) // A watch that requires no leader stays.
 	waitRootLogin(follower)
 	root := member.ConnectAs(t, "root", "top", follower)
 	must(root.Put(ctx, "k", "v"))(t) // It follows any proposal that the follower has kept.
@@ -185,6 +186,11 @@ func TestEngineAheadOfWAL(t *testing.T) {
 		})
 		for range puts {
 			must(c.Put(ctx, "k", "v"))(t)
+		}
+		if r, err := (&http.Client{Timeout: time.Second}).Get(m.ClientURL() + "/readyz"); err == nil {
+			if r.Body.Close(); r.StatusCode == http.StatusOK {
+				t.Error("the member is ready while its disk hangs")
+			}
 		}
 		m.Disk.SetSyncDelay(0)
 		// A graceful shutdown flushes the engine if the WAL has grown by a MiB. The quorum for this put includes m.
