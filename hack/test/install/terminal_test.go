@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -54,26 +53,15 @@ func openTerminal(t *testing.T) *terminal {
 	}
 }
 
-var (
-	// administrationCommand matches the commands that do not read ETCDCTL_ENDPOINTS.
-	administrationCommand = regexp.MustCompile(`metastore (upgrade|keyspace|group|replica) [^&|;\n]*`)
-	// ctlWithEndpoints matches the commands that would reject their flag if ETCDCTL_ENDPOINTS were set too.
-	ctlWithEndpoints = regexp.MustCompile(`(etcdctl|metastore ctl) --endpoints`)
-)
+// ctlWithEndpoints matches the commands that would reject their flag if ETCDCTL_ENDPOINTS were set too.
+var ctlWithEndpoints = regexp.MustCompile(`(etcdctl|metastore ctl) --endpoints`)
 
 // withEndpoints gives each command of a line exactly one source of endpoints, so that none uses the default.
 func (r *terminal) withEndpoints(line string) string {
 	if r.endpoint == "" {
 		return line
 	}
-	line = ctlWithEndpoints.ReplaceAllString(line, "env --unset=ETCDCTL_ENDPOINTS $0")
-	return administrationCommand.ReplaceAllStringFunc(line, func(command string) string {
-		if strings.Contains(command, "--endpoints") {
-			return command
-		}
-		words := strings.SplitN(command, " ", 3)
-		return strings.Join(slices.Insert(words, 2, "--endpoints=http://"+r.endpoint), " ")
-	})
+	return ctlWithEndpoints.ReplaceAllString(line, "env --unset=ETCDCTL_ENDPOINTS $0")
 }
 
 func (r *terminal) command(line string) *exec.Cmd {
@@ -161,7 +149,7 @@ func stop(cmd *exec.Cmd) {
 func (r *terminal) useEndpoint(address string) {
 	r.replacements = append(r.replacements, "127.0.0.1:2379", address)
 	r.endpoint = address
-	r.environment = append(r.environment, "ETCDCTL_ENDPOINTS="+address)
+	r.environment = append(r.environment, "ETCDCTL_ENDPOINTS="+address, "METASTORE_ENDPOINTS="+address)
 }
 
 // singleMember returns the address and environment for a server that the documentation starts with default
