@@ -1,8 +1,12 @@
 package raftgroup
 
 import (
+	"slices"
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -83,5 +87,19 @@ func TestHungDiskHoldsBoundedMemory(t *testing.T) {
 	g.resumeDisk(r)
 	if g.tick(3); !g.appliesWrite(r) {
 		t.Error("the member has not recovered")
+	}
+}
+
+func TestOverwrittenEntriesAreNotAppliedAhead(t *testing.T) {
+	entry := func(index, term uint64) *raftpb.Entry { return &raftpb.Entry{Index: &index, Term: &term} }
+	s := applyScheduler{durableTerm: 2}
+	old := []*raftpb.Entry{entry(1, 1), entry(2, 1), entry(3, 1)}
+	replacement := entry(2, 2)
+	s.observeAppend(&AppendBatch{WALWrite: wal.Write{Entries: old}})
+	s.observeAppend(&AppendBatch{WALWrite: wal.Write{
+		Entries: []*raftpb.Entry{replacement}, HardState: &raftpb.HardState{Commit: replacement.Index},
+	}})
+	if got := s.scheduleAhead(nil); !slices.Equal(got, []*raftpb.Entry{old[0], replacement}) || len(s.unsynced) > 0 {
+		t.Errorf("got %v, and %v is left", got, s.unsynced)
 	}
 }
