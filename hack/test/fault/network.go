@@ -102,7 +102,11 @@ func LinksTo(m int) func(from, to int) bool { return func(_, to int) bool { retu
 
 // LinksBetween selects both directions between two members.
 func LinksBetween(a, b int) func(from, to int) bool {
-	return func(from, to int) bool { return from == a && to == b || from == b && to == a }
+	return func(from, to int) bool {
+		forward := from == a && to == b
+		backward := from == b && to == a
+		return forward || backward
+	}
 }
 
 // LinksAcross selects the links between a set of members and all others.

@@ -190,8 +190,9 @@ func (f *backupFlags) newDeleteCommand() *cobra.Command {
 	c.Flags().Var(serverflags.NewEnumValue(&only, "backup", "archive"), "only",
 		"What to delete if a backup and a change archive have the same name: backup or archive.")
 	c.RunE = f.newRunFunc(1, func(ctx context.Context, _ *cobra.Command, args []string) (*backupResult, error) {
+		hasBackupFlags := incomplete || f.clusterID != ""
 		switch {
-		case only == "archive" && (incomplete || f.clusterID != ""):
+		case only == "archive" && hasBackupFlags:
 			return nil, usageError(errors.New("--only=archive cannot be used with --incomplete or --cluster-id"))
 		case only == "archive":
 			return &backupResult{}, backup.DeleteArchive(ctx, args[0], f.location)

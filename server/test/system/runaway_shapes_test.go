@@ -24,6 +24,9 @@ var (
 	runawayShapes = flag.Uint64("runaway.shapes", 4, "number of seeds for the shapes of runaway clients")
 )
 
+// minProtectedQuotaMiB is the smallest quota that the manual recommends for quota protection.
+const minProtectedQuotaMiB = 16
+
 // runawayShape describes the clients that fill a store.
 type runawayShape struct {
 	// Each of Count runaways has a kind or, with InTenants, a keyspace of its own, and Workers concurrent requests.
@@ -88,7 +91,7 @@ type runawayIncident struct {
 
 func startRunawayIncident(t *testing.T, shape runawayShape) *runawayIncident {
 	t.Logf("%+v", shape)
-	x := &runawayIncident{runawayShape: shape, t: t, quotaBytes: 2 * *runawayQuotaMiB << 20}
+	x := &runawayIncident{runawayShape: shape, t: t, quotaBytes: max(*runawayQuotaMiB, minProtectedQuotaMiB) << 20}
 	x.members = member.StartCluster(t, shape.Engine, 3, "--quota-protection", "--keyspace-domain="+keyspaceDomain,
 		fmt.Sprint("--quota-backend-bytes=", x.quotaBytes))
 	for i := 0; i < shape.Count && shape.InTenants; i++ {
