@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/node/exit"
-	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/raft/raftgroup"
 )
 
 // Corruption is latent if only the scrub, a RocksDB compaction, a hash or a copy of the data has found it. The member
@@ -122,7 +122,7 @@ func (n *Node) serveVoterHealth(ctx context.Context) (h peer.VoterHealth, err er
 		if err := d.ReadBarrier(ctx); err != nil {
 			return h, fmt.Errorf("catch up in group %d: %w", d.Machine().Group(), err)
 		}
-		if err := driver.AwaitWAL(ctx, d); err != nil {
+		if err := raftgroup.AwaitWAL(ctx, d); err != nil {
 			return h, err
 		}
 		voters := d.Machine().ConfState().Voters

@@ -11,7 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/call"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/rpcerr"
@@ -32,7 +32,7 @@ func (m httpMemberAdapter) ProbeRead(ctx context.Context, serializable bool) err
 		return err
 	}
 	if !serializable {
-		if err := driver.AwaitWAL(ctx, m); err != nil {
+		if err := raftgroup.AwaitWAL(ctx, m); err != nil {
 			return err
 		}
 	}

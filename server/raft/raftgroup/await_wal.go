@@ -1,11 +1,9 @@
-package driver
+package raftgroup
 
 import (
 	"context"
 	"fmt"
 	"time"
-
-	"metastore.io/metastore/server/raft/raftgroup"
 )
 
 const (
@@ -15,7 +13,7 @@ const (
 
 // LogView is what AwaitWAL needs of a group. It is safe for concurrent use.
 type LogView interface {
-	Status() raftgroup.Status
+	Status() Status
 	LastLogPosition() (index, term uint64)
 }
 
