@@ -70,10 +70,11 @@ test-members: test-packages kube-assets $(GOTESTSUM)
 	  -upgrade.from="$$(ls $(RELEASED_SERVER) 2>/dev/null)"
 
 # Some packages run a dozen or more tests at once, because those mostly wait. With the race detector they are
-# CPU-bound and would miss their deadlines, so -parallel overrides that.
+# CPU-bound and would miss their deadlines, so -parallel overrides that. Ginkgo rejects the flag, but does not
+# see it with SPEC_PROCESSES.
 .PHONY: race
 race: test-packages artifact-test-tools $(S3_SERVER) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
-	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m -parallel 4 $(RACE)
+	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets SPEC_PROCESSES=2 $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m -parallel 4 $(RACE)
 RACE ?= ./api/... ./hack/... ./operator/... ./server/...
 
 # The memory engine spares race-short from compiling the RocksDB bindings again. Its tests must not assert

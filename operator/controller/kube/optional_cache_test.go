@@ -39,7 +39,9 @@ func TestOptionalCacheWaitsForCRD(t *testing.T) {
 				}
 				synctest.Wait()
 				known.Error = nil
+				synctest.Wait()
 				time.Sleep(2 * crdPollInterval)
+				synctest.Wait()
 				informer, err := known.FakeInformerFor(ctx, &corev1.Pod{})
 				if err != nil {
 					t.Fatal(err)

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -49,6 +52,8 @@ type world struct {
 	backup *backup
 
 	writes []string
+	// timedOut lists the writes whose client gave up. They may still be applied at any time.
+	timedOut []string
 	// required holds the writes that a place has acknowledged, or was seen to have. It may lose only those in
 	// expendable, which the administrator has deleted or discarded since the standby last caught up.
 	required, expendable writeSets
@@ -91,6 +96,8 @@ func (w *world) tryWrite(c *cluster, keyspace string, timeout time.Duration) (ac
 		w.logf("  %s acknowledges %s in %s", c, id, keyspace)
 		acknowledged = []string{id}
 		w.required.add(place{c, keyspace}, id)
+	} else if ctx.Err() != nil || status.Code(err) == codes.DeadlineExceeded {
+		w.timedOut = append(w.timedOut, id)
 	}
 	return acknowledged, err
 }
@@ -135,11 +142,12 @@ func (w *world) forget(c *cluster, keyspaces ...string) {
 }
 
 // abandon records that the administrator deletes or replaces a tenant on the primary. The standby may drop the
-// writes that the primary has, but none that only the standby has.
+// writes that the primary has or may still get, but none that only the standby has.
 func (w *world) abandon(tenant string) {
 	has, err := w.primary.read(tenant)
 	w.primary.must(err)
 	w.expendable.add(place{w.standby, tenant}, slices.Collect(maps.Keys(has.parents))...)
+	w.expendable.add(place{w.standby, tenant}, w.timedOut...)
 	w.forget(w.primary, tenant)
 }
 

@@ -55,7 +55,7 @@ func TestWatchesSurviveLeaderCrash(t *testing.T) {
 
 func TestCutOffFollowerRedirectsClients(t *testing.T) {
 	t.Parallel()
-	members, follower, cutOff := startWithFollowerToCutOff(t, "--bcrypt-cost=4")
+	members, follower, cutOff := startWithFollowerToCutOff(t)
 	ctx := member.ContextWithTimeout(t, time.Minute)
 	followerID := member.ID(t, follower)
 	// The client learns of the other members only once its streams are open on the follower.
@@ -81,10 +81,6 @@ func TestCutOffFollowerRedirectsClients(t *testing.T) {
 		}
 		servedBy = r.MemberId
 	}
-	member.EnableAuth(t, member.Connect(t, member.AllExcept(members, follower)...))
-	for range requests {
-		must(c.Authenticate(ctx, "root", "top"))(t)
-	}
 
 	must(pinned.Get(ctx, "k", clientv3.WithSerializable()))(t)
 	must(pinned.Status(ctx, follower.ClientAddr))(t)
@@ -100,10 +96,20 @@ func TestCutOffFollowerRedirectsClients(t *testing.T) {
 
 	heal()
 	expectVersions(t, watch, requests) // A watch that requires no leader stays.
-	waitRootLogin(follower)
-	root := member.ConnectAs(t, "root", "top", follower)
-	must(root.Put(ctx, "k", "v"))(t) // It follows any proposal that the follower has kept.
-	expectVersion(ctx, t, root, requests+1)
+	must(pinned.Put(ctx, "k", "v"))(t) // It follows any proposal that the follower has kept.
+	expectVersion(ctx, t, pinned, requests+1)
+}
+
+func TestCutOffFollowerRedirectsLogins(t *testing.T) {
+	t.Parallel()
+	members, follower, cutOff := startWithFollowerToCutOff(t, "--bcrypt-cost=4")
+	ctx := member.ContextWithTimeout(t, time.Minute)
+	c := member.Connect(t, members...)
+	cutOff(ctx)
+	member.EnableAuth(t, member.Connect(t, member.AllExcept(members, follower)...))
+	for range 2 * len(members) {
+		must(c.Authenticate(ctx, "root", "top"))(t)
+	}
 }
 
 func TestCutOffFollowerKeepsClientsWithoutRedirects(t *testing.T) {
