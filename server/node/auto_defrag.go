@@ -12,7 +12,8 @@ import (
 const (
 	// autoDefragInterval is how often a member checks whether its storage engines need defragmentation.
 	autoDefragInterval = time.Second
-	// autoDefragRestFactor keeps a member from defragmenting for more than a fifth of the time.
+	// autoDefragRestFactor keeps a member from defragmenting for more than a fifth of the time, unless
+	// that is urgent.
 	autoDefragRestFactor = 4
 	// minUncertainBytes is the smallest error in the used size that is worth a defragmentation.
 	minUncertainBytes = 256 << 10
@@ -28,11 +29,13 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 	tick := time.NewTicker(autoDefragInterval)
 	defer tick.Stop()
 	var unreclaimedBytes int64
+	var restUntil time.Time
 	for n.waitForTick(ctx, tick) {
 		tick.Reset(autoDefragInterval)
 		before := n.firstGroupDriver.Machine().Size()
 		unreclaimedBytes = min(unreclaimedBytes, before.TotalBytes-before.UsedBytes)
-		if !needsAutoDefrag(before, n.cfg.QuotaBackendBytes, unreclaimedBytes) {
+		isResting := time.Now().Before(restUntil) && !isAutoDefragUrgent(before, n.cfg.QuotaBackendBytes)
+		if isResting || !needsAutoDefrag(before, n.cfg.QuotaBackendBytes, unreclaimedBytes) {
 			continue
 		}
 		began := time.Now()
@@ -50,7 +53,7 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 				continue
 			}
 		}
-		tick.Reset(max(autoDefragInterval, autoDefragRestFactor*time.Since(began)))
+		restUntil = time.Now().Add(autoDefragRestFactor * time.Since(began))
 		after := n.firstGroupDriver.Machine().Size()
 		// Data that was deleted during the defragmentation can still be reclaimed.
 		unreclaimedBytes = max(after.TotalBytes-max(before.UsedBytes, after.UsedBytes), 0)
@@ -98,6 +101,16 @@ func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, unreclaimedBytes int64)
 // the one exact measurement, and this way only a store near its quota pays for it. Sampling how well the live rows
 // compress would cost CPU time in every store, and a scan at every start.
 func isUsedSizeTooUncertain(size engine.SpaceUsage, quotaBytes int64) bool {
-	tolerance := max((quotaBytes-size.UsedBytes)/3, quotaBytes/50, minUncertainBytes)
-	return max(size.OverstatedBytes, size.UnderstatedBytes) > tolerance
+	return max(size.OverstatedBytes, size.UnderstatedBytes) > toleratedErrorBytes(size, quotaBytes)
+}
+
+func toleratedErrorBytes(size engine.SpaceUsage, quotaBytes int64) int64 {
+	return max((quotaBytes-size.UsedBytes)/3, quotaBytes/50, minUncertainBytes)
+}
+
+// isAutoDefragUrgent reports whether writes are about to be delayed or refused for space that may be free.
+func isAutoDefragUrgent(size engine.SpaceUsage, quotaBytes int64) bool {
+	quotaBytes = cmp.Or(quotaBytes, sizing.DefaultQuotaBytes)
+	isNearlyFull := quotaBytes > 0 && size.UsedBytes > quotaBytes/10*9
+	return isNearlyFull && size.OverstatedBytes > toleratedErrorBytes(size, quotaBytes)
 }

@@ -28,3 +28,32 @@ func TestNeedsAutoDefrag(t *testing.T) {
 		}
 	}
 }
+
+func TestOverstatedSizeCausesDefragInsteadOfAlarm(t *testing.T) {
+	const mib = 1 << 20
+	for _, c := range []struct {
+		name                     string
+		used, overstated, exempt int64
+		isProtected              bool
+		wantsUrgency, wantsAlarm bool
+	}{
+		{name: "far from the quota", used: 80, overstated: 20, exempt: 50, isProtected: true},
+		{name: "possibly full", used: 101, overstated: 20, exempt: 50, isProtected: true, wantsUrgency: true},
+		{name: "certainly full", used: 101, overstated: 1, exempt: 50, isProtected: true, wantsAlarm: true},
+		{name: "a short volume", used: 101, overstated: 20, isProtected: true, wantsUrgency: true, wantsAlarm: true},
+		{name: "no protection", used: 101, overstated: 20, exempt: 50, wantsUrgency: true, wantsAlarm: true},
+	} {
+		size := engine.SpaceUsage{
+			TotalBytes:             110 * mib,
+			UsedBytes:              c.used * mib,
+			OverstatedBytes:        c.overstated * mib,
+			QuotaExemptUnusedBytes: c.exempt * mib,
+		}
+		if got := isAutoDefragUrgent(size, 100*mib); got != c.wantsUrgency {
+			t.Errorf("%s: urgency is %v", c.name, got)
+		}
+		if got := usageForAlarm(size, c.isProtected) >= 100*mib; got != c.wantsAlarm {
+			t.Errorf("%s: the alarm is %v", c.name, got)
+		}
+	}
+}

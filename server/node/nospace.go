@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -36,6 +37,16 @@ func (f *quotaMonitor) shouldRaiseAlarm(quotaUsageBytes, rowBytes int64, alarmed
 	return grown && quotaUsageBytes >= f.quotaBytes && !alarmed
 }
 
+// usageForAlarm returns the size that the monitor compares with the quota. Quota protection delays writes while a
+// defragmentation corrects an overstated size, and the alarm would make them fail instead.
+func usageForAlarm(size engine.SpaceUsage, isProtected bool) int64 {
+	isVolumeShort := size.QuotaUsageBytes() > size.UsedBytes
+	if isProtected && !isVolumeShort {
+		return size.UsedBytes - size.OverstatedBytes
+	}
+	return size.QuotaUsageBytes()
+}
+
 func (n *Node) runQuotaMonitor(ctx context.Context) {
 	f := quotaMonitor{quotaBytes: n.resourceBudgets.QuotaBytes(), lastRowBytes: totalRowBytes(n.groupSizes())}
 	tick := time.NewTicker(quotaCheckInterval)
@@ -45,8 +56,8 @@ func (n *Node) runQuotaMonitor(ctx context.Context) {
 			n.cfg.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
 		}
 		m := n.firstGroupDriver.Machine()
-		if f.quotaBytes >= 0 && f.shouldRaiseAlarm(m.Size().QuotaUsageBytes(), totalRowBytes(n.groupSizes()),
-			m.HasAlarm(pb.AlarmType_NOSPACE)) {
+		usageBytes := usageForAlarm(m.Size(), n.cfg.QuotaProtection)
+		if f.quotaBytes >= 0 && f.shouldRaiseAlarm(usageBytes, totalRowBytes(n.groupSizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
 			id := n.firstGroupDriver.Status().ID
 			n.cfg.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id),
 				"quota-backend-bytes", n.resourceBudgets.QuotaBytes())

@@ -65,7 +65,8 @@ func (m *Manager) delayUnder(q quota, costBytes int) (delay Delay) {
 		return ForVerdict
 	}
 	v := g.verdict.Load()
-	fitsOnlyAfterCompaction := used >= v.compactAt && bytes+int64(costBytes) >= q.bytes
+	// One large write must not take the space that is left for small ones.
+	fitsOnlyAfterCompaction := used >= v.compactAt && q.share(bytes+int64(costBytes)) >= v.delayAt(false)
 	switch {
 	case used >= v.delayAt(costBytes >= LargeWriteBytes), fitsOnlyAfterCompaction:
 		delay = ForSpace

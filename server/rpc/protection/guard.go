@@ -198,7 +198,9 @@ func version(q quota, keyspaces []Keyspace) int64 {
 	n := q.usageBytes()
 	for _, k := range keyspaces {
 		kv := k.Keyspace().KV()
-		n = 31*(31*n+kv.Rev()) + kv.CompactRev()
+		for _, part := range [...]int64{kv.Rev(), kv.CompactRev(), kv.RowBytes()} {
+			n = 31*n + part
+		}
 	}
 	return n
 }

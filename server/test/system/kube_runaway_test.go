@@ -54,9 +54,7 @@ func TestKubeAPIServerSurvivesRunawayClients(t *testing.T) {
 		m := member.StartCluster(t, member.StorageEngines()[0], 1, quota, "--quota-protection")[0]
 		o := runRunaways(t, "MetaStore", binary, m, func() { requireOffenderIsNamed(t, m) })
 		outcomes = append(outcomes, o)
-		t.Logf("the member compacted early %d times, and defragmented %d times",
-			strings.Count(m.Output.String(), "protection has compacted"),
-			strings.Count(m.Output.String(), "protection has defragmented"))
+		t.Logf("the member compacted early %d times", strings.Count(m.Output.String(), "protection has compacted"))
 		if err := o.reports.firstError(); !strings.Contains(err.Error(), reportsPrefix) {
 			t.Errorf("the runaway's error does not name %s: %v", reportsPrefix, err)
 		}
