@@ -10,6 +10,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/store/engine"
 )
 
 // Text and random values fill a store, in separate files or interleaved, and then one kind is deleted.
@@ -26,9 +28,14 @@ func TestUsedSizeApproachesTheSizeAfterDefragmentation(t *testing.T) {
 			n := startReady(t, config)[0]
 			c := clientFor(t, n, "127.0.0.1")
 			size := n.firstGroupDriver.Keyspace().Size
+			// The engine reuses a measurement for a second, during which it does not see flushes.
+			freshSize := func() engine.SpaceUsage {
+				time.Sleep(1100 * time.Millisecond)
+				return size()
+			}
 			random := rand.New(rand.NewPCG(seed, 0))
 			runLength := 1 + random.IntN(40)
-			for i := 0; size().UsedBytes < quotaBytes*85/100; i++ {
+			for i := 0; size().UsedBytes < quotaBytes*85/100 || freshSize().UsedBytes < quotaBytes*70/100; i++ {
 				kind := i / runLength % 2
 				value := incompressible(16<<10+random.IntN(16<<10)) + strings.Repeat("x", kind*random.IntN(256<<10))
 				if _, err := c.Put(t.Context(), fmt.Sprint(kind, "/", i), value); err != nil {
@@ -42,9 +49,9 @@ func TestUsedSizeApproachesTheSizeAfterDefragmentation(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			before := size()
-			for deadline := time.Now().Add(time.Minute); needsAutoDefrag(before, quotaBytes, 0); before = size() {
-				if time.Sleep(50 * time.Millisecond); time.Now().After(deadline) {
+			before := freshSize()
+			for deadline := time.Now().Add(time.Minute); needsAutoDefrag(before, quotaBytes, 0); before = freshSize() {
+				if time.Now().After(deadline) {
 					t.Fatalf("no defragmentation at %+v", before)
 				}
 			}
