@@ -63,6 +63,22 @@ func (s *ResourceBudgets) VolumeBytes() int64 { return int64(s.volumeSize) }
 // WALSegmentBytes returns the WAL segment size, or 0 for the default of package wal.
 func (s *ResourceBudgets) WALSegmentBytes() int64 { return s.volumeSize.walSegmentBytes() }
 
+const (
+	protectedWriteBufferQuotaDivisor = 64
+	minProtectedWriteBufferBytes     = 256 << 10
+)
+
+// WriteBufferBytes returns the size of a RocksDB memtable. Unflushed rows count toward the quota before compression,
+// and members flush at different times. Quota protection limits that difference, or a member that has just flushed
+// would admit writes for which the others have no space.
+func (s *ResourceBudgets) WriteBufferBytes() int64 {
+	configured := s.cfg.RocksDBOptions.WriteBufferBytes
+	if !s.cfg.QuotaProtection || s.QuotaBytes() < 0 {
+		return configured
+	}
+	return min(configured, max(s.QuotaBytes()/protectedWriteBufferQuotaDivisor, minProtectedWriteBufferBytes))
+}
+
 // RaftLogLimits returns the size limits for each Raft group's log, given the number of groups that share the
 // WAL.
 func (s *ResourceBudgets) RaftLogLimits(groups int) driver.LogLimits {

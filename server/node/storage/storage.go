@@ -129,8 +129,10 @@ func (s *Storage) newEngineOpener(id state.GroupID) engine.Opener {
 	c := s.opts.Config
 	var base engine.Opener = memory.Opener{FS: s.DataDir.FS(), Logger: c.Logger}
 	if c.StorageEngine == config.EngineRocksDB {
+		options := c.RocksDBOptions
+		options.WriteBufferBytes = s.opts.ResourceBudgets.WriteBufferBytes()
 		base = rocksdb.Opener{
-			Options: c.RocksDBOptions, VolumeBytes: s.opts.ResourceBudgets.VolumeBytes(),
+			Options: options, VolumeBytes: s.opts.ResourceBudgets.VolumeBytes(),
 			Logger: slog.New(rocksDBLogFilter{c.Logger.Handler()}), Budget: s.opts.RocksDBBudget,
 			OnLatentCorruption: s.opts.OnLatentCorruption,
 		}

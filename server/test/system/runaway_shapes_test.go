@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	runawaySeed   = flag.Uint64("runaway.seed", 1, "first seed for the shapes of runaway clients")
+	runawaySeed   = flag.Uint64("runaway.seed", 19, "first seed for the shapes of runaway clients")
 	runawayShapes = flag.Uint64("runaway.shapes", 4, "number of seeds for the shapes of runaway clients")
 )
 

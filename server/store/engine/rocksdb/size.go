@@ -64,13 +64,21 @@ type sizeCache struct {
 	measuredAt time.Time
 }
 
-// sizeCacheTTL is how long a measurement of the engine's size is reused.
-const sizeCacheTTL = time.Second
+const (
+	// sizeCacheTTL is how long a measurement of the engine's size is reused.
+	sizeCacheTTL = time.Second
+	// A measurement also expires once this share of the size was written, because flushes may have compressed that.
+	sizeCacheGrowthDivisor  = 64
+	minSizeCacheGrowthBytes = 256 << 10
+)
 
 func (c *sizeCache) get() sizeStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := c.now(); c.measuredAt.IsZero() || now.Sub(c.measuredAt) > sizeCacheTTL {
+	now := c.now()
+	isOld := c.measuredAt.IsZero() || now.Sub(c.measuredAt) > sizeCacheTTL
+	hasGrown := c.bytesSinceMeasurement.Load() > max(c.lastStats.sstFileBytes/sizeCacheGrowthDivisor, minSizeCacheGrowthBytes)
+	if isOld || hasGrown {
 		c.bytesSinceMeasurement.Store(0)
 		c.lastStats = c.measureStats(c.lastStats)
 		c.measuredAt = now
