@@ -117,15 +117,15 @@ func (a *apiServer) churn(ctx context.Context) error {
 	writes := map[string]int{podPrefix: 2 + updatesPerStep, eventPrefix: eventsPerStep, nodeLeasePrefix: renewalsPerStep}
 	return a.runSteps(ctx, steps, writes, func(ctx context.Context, n int) error {
 		pods := order[n*podsPerStep:][:1+updatesPerStep]
-		err := a.write(ctx, n, podPrefix+podName(pods[0]), &a.pods[pods[0]], nil)
+		err := a.write(ctx, n, mutation{key: podPrefix + podName(pods[0]), object: &a.pods[pods[0]]})
 		for i := 0; i < len(pods) && err == nil; i++ {
 			err = a.putPod(ctx, pods[i], &a.pods[pods[i]])
 		}
 		for i := 0; i < eventsPerStep && err == nil; i++ {
 			key := fmt.Sprintf("%s%s.%016x", eventPrefix, podName(pods[i]), round)
 			event := &object{writes: int(round)}
-			err = a.write(ctx, n, key, event,
-				&pb.PutRequest{Value: a.value(*event, pods[i], eventBytes), Lease: leases[n*eventsPerStep/eventsPerLease]})
+			put := &pb.PutRequest{Value: a.value(*event, pods[i], eventBytes), Lease: leases[n*eventsPerStep/eventsPerLease]}
+			err = a.write(ctx, n, mutation{key, event, put})
 		}
 		for i := 0; i < renewalsPerStep && err == nil; i++ {
 			err = a.renew(ctx, (n/podWriters*renewalsPerStep+i)*podWriters+n%podWriters)
@@ -192,46 +192,73 @@ func receiveEvents(stream pb.Watch_WatchClient, count int) error {
 	return nil
 }
 
+// mutation is a write to one key: a put, or a delete if put is nil.
+type mutation struct {
+	key    string
+	object *object
+	put    *pb.PutRequest
+}
+
+func (m mutation) op() *pb.RequestOp {
+	key := []byte(m.key)
+	if m.put == nil {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
+	}
+	m.put.Key = key
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: m.put}}
+}
+
 func (a *apiServer) putPod(ctx context.Context, index int, pod *object) error {
+	return a.write(ctx, index, a.podMutation(index, pod))
+}
+
+func (a *apiServer) podMutation(index int, pod *object) mutation {
 	pod.writes++
-	return a.write(ctx, index, podPrefix+podName(index), pod, &pb.PutRequest{Value: a.value(*pod, index, podBytes(index))})
+	return mutation{podPrefix + podName(index), pod, &pb.PutRequest{Value: a.value(*pod, index, podBytes(index))}}
 }
 
 // renew writes a node lease. Only writer n%podWriters may call it.
 func (a *apiServer) renew(ctx context.Context, n int) error {
+	return a.write(ctx, n%len(a.nodes), a.renewal(n))
+}
+
+func (a *apiServer) renewal(n int) mutation {
 	n %= len(a.nodes)
 	node := &a.nodes[n]
 	node.writes++
 	key := fmt.Sprintf("%skube-node-lease/node-%016x", nodeLeasePrefix, hash(n, -4))
-	return a.write(ctx, n, key, node, &pb.PutRequest{Value: a.value(*node, -1-n, nodeLeaseBytes)})
+	return mutation{key, node, &pb.PutRequest{Value: a.value(*node, -1-n, nodeLeaseBytes)}}
 }
 
-// write sends kube-apiserver's transaction for a put, or for a delete if put is nil. n selects the connection.
-func (a *apiServer) write(ctx context.Context, n int, name string, o *object, put *pb.PutRequest) error {
-	key := []byte(name)
-	op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
-	if put != nil {
-		put.Key = key
-		op.Request = &pb.RequestOp_RequestPut{RequestPut: put}
-	}
+// write sends kube-apiserver's transaction for the first mutation, and adds the others to its success branch.
+// n selects the connection.
+func (a *apiServer) write(ctx context.Context, n int, mutations ...mutation) error {
+	key := []byte(mutations[0].key)
+	expected := mutations[0].object.modRevision
 	txn := &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: o.modRevision}}},
-		Success: []*pb.RequestOp{op},
+		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: expected}}},
 	}
-	if o.modRevision != 0 { // kube-apiserver's creates have no failure branch
+	for _, m := range mutations {
+		txn.Success = append(txn.Success, m.op())
+	}
+	if expected != 0 { // kube-apiserver's creates have no failure branch
 		txn.Failure = []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}}
 	}
 	start := time.Now()
 	r, err := pb.NewKVClient(a.conns[n%len(a.conns)]).Txn(ctx, txn)
 	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("write %s: %w", key, err)
 	}
 	revision := r.Header.GetRevision()
-	if !r.Succeeded || revision <= o.modRevision {
-		return fmt.Errorf("incorrect response: the only writer of %s could not replace revision %d", name, o.modRevision)
-	}
-	if o.modRevision = revision; put == nil {
-		o.modRevision = 0
+	for _, m := range mutations {
+		o := m.object
+		if !r.Succeeded || revision <= o.modRevision {
+			return fmt.Errorf("incorrect response: the only writer of %s could not replace revision %d", m.key, o.modRevision)
+		}
+		o.modRevision = revision
+		if m.put == nil {
+			o.modRevision = 0
+		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
