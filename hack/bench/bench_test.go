@@ -54,6 +54,7 @@ func TestFlagsAndWorkloadSelection(t *testing.T) {
 	for flags, want := range map[string]string{
 		"-members=2": "-members=2 is not valid: must be 1, 3 or 1,3", "-disk=tape": "-disk=tape is not valid",
 		"-engine=x": "-engine=x is not valid", "-workload=put-1,x": "-workload=x is not valid", "-rounds=0": "-rounds=0 is not valid",
+		"-writes=5":       "-writes=5 is not valid",
 		"-skip=x":         "-skip=x is not valid",
 		"-incompressible": "-incompressible=true is not valid",
 		"-last-phase=x":   "-last-phase=x is not valid",

@@ -34,6 +34,7 @@ type settings struct {
 	Client         string   `json:"client"`
 	Pin            bool     `json:"pin"`
 	Pods           int      `json:"pods"`
+	Writes         int      `json:"writes"`
 	TLS            bool     `json:"tls"`
 	LastPhase      string   `json:"lastPhase,omitempty"`
 	Skip           []string `json:"skip,omitempty"`
@@ -81,6 +82,7 @@ func parse(args []string) (s settings, err error) {
 	fs.StringVar(&s.Client, "client", "lean", "lean or grpc")
 	fs.BoolVar(&s.Pin, "pin", false, "pin the servers to core 0 and the load generator to core 1")
 	fs.IntVar(&s.Pods, "pods", 50_000, "number of pods in the "+podsWorkload+" workload")
+	fs.IntVar(&s.Writes, "writes", 5_000_000, "number of writes in the "+agingWorkload+" workload")
 	fs.BoolVar(&s.TLS, "tls", false, "use mTLS for clients and peers in the "+podsWorkload+" workload")
 	fs.StringVar(&s.LastPhase, "last-phase", "", "phase after which the "+podsWorkload+" workload stops: "+strings.Join(lastPhases, " or "))
 	skip := fs.String("skip", "", "comma-separated phases that the "+podsWorkload+" workload skips: "+strings.Join(optionalPhases, ","))
@@ -141,6 +143,8 @@ func (s *settings) validate() error {
 		return invalid("seconds", s.Seconds, "0.1 or more")
 	case s.Pods < minPods:
 		return invalid("pods", s.Pods, fmt.Sprint(minPods, " or more"))
+	case s.Writes < minAgingWrites:
+		return invalid("writes", s.Writes, fmt.Sprint(minAgingWrites, " or more"))
 	case s.TLS && !slices.Equal(s.Workloads, []string{podsWorkload}):
 		return invalid("tls", s.TLS, "false unless -workload="+podsWorkload)
 	case s.Incompressible && !slices.Equal(s.Workloads, []string{podsWorkload}):

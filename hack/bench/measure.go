@@ -85,6 +85,10 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 		r, err = scenario.measure(ctx, running)
 	case c.Workload == podsWorkload:
 		r, err = measurePods(ctx, running)
+	case c.Workload == agingWorkload:
+		r, err = measureAging(ctx, running)
+	case c.Workload == smallClusterWorkload:
+		r, err = measureSmallCluster(ctx, running)
 	default:
 		r, err = s.load(ctx, running.members, workloadArgs(c.Workload), dir)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -262,11 +261,9 @@ func (p *podsRun) restart(ctx context.Context) error {
 // updatePeakRSS raises the report's peak RSS to that of the largest running member.
 func (p *podsRun) updatePeakRSS() error {
 	for _, m := range p.members {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.cmd.Process.Pid))
-		_, rest, _ := strings.Cut(string(text), "VmHWM:")
-		var kibibytes float64
-		if _, parseErr := fmt.Sscan(rest, &kibibytes); parseErr != nil {
-			return fmt.Errorf("read the peak RSS: %w", errors.Join(err, parseErr))
+		kibibytes, err := m.procValue("status", "VmHWM")
+		if err != nil {
+			return err
 		}
 		p.report.Server.RSSPeakBytes = max(p.report.Server.RSSPeakBytes, kibibytes*1024)
 	}
@@ -300,13 +297,16 @@ func (p *podsRun) recordWrites(name string, c phaseCost) error {
 }
 
 func (p *podsRun) recordTotals(name string, c phaseCost) error {
+	p.setTotals(p.latencyMicros.TotalCount(), c)
+	return p.recordWrites(name, c)
+}
+
+func (p *podsRun) setTotals(writes int64, c phaseCost) {
 	r := &p.report
-	writes := p.latencyMicros.TotalCount()
 	r.Total.Operations = writes
 	r.Total.PerSecond = float64(writes) / c.wallSeconds
 	r.Total.P50 = float64(p.latencyMicros.ValueAtQuantile(50))
 	r.Total.P99 = float64(p.latencyMicros.ValueAtQuantile(99))
 	r.Server.CPU = c.cpuSeconds * 1e6 / float64(writes)
 	r.ClientCPU = c.clientCPUSeconds * 1e6 / float64(writes)
-	return p.recordWrites(name, c)
 }

@@ -100,9 +100,18 @@ func (r *results) print(out io.Writer) error {
 			}
 			continue
 		}
-		size := fmt.Sprintf("of %g s", r.Settings.Seconds)
-		if c.Workload == podsWorkload {
+		var size string
+		hasFigureTable := true
+		switch c.Workload {
+		case podsWorkload:
 			size = fmt.Sprintf("with %d pods, mTLS %t, incompressible %t", r.Settings.Pods, r.Settings.TLS, r.Settings.Incompressible)
+		case agingWorkload:
+			size = fmt.Sprintf("of %d writes", r.Settings.Writes)
+		case smallClusterWorkload:
+			size = fmt.Sprintf("of %g s", lightDuration.Seconds())
+		default:
+			size = fmt.Sprintf("of %g s", r.Settings.Seconds)
+			hasFigureTable = false
 		}
 		fmt.Fprintf(out, "\n%s on %s, members %d; medians of %d runs %s (ratio to etcd in parentheses)\n", c.Workload,
 			c.Disk, c.Members, r.Settings.Rounds, size)
@@ -132,7 +141,7 @@ func (r *results) print(out io.Writer) error {
 		if err := w.Flush(); err != nil { // Flush also reports earlier write errors
 			return err
 		}
-		if c.Workload != podsWorkload {
+		if !hasFigureTable {
 			c.printFigures(out)
 		} else if err := c.printFigureTable(out); err != nil {
 			return err

@@ -42,6 +42,8 @@ var workloads = []workload{
 	{"lease-expiry-100k", false, "lease-expiry --in-flight=16 --connections=4 --leases=100000 --key-space=110000 --ttl=30"},
 	{"kubernetes", true, "kubernetes --in-flight=64 --connections=8"},
 	{podsWorkload, false, ""},
+	{agingWorkload, false, ""},
+	{smallClusterWorkload, false, ""},
 	{"idle", false, "put --in-flight=1 --count=100"},
 	{"put-steady", false, "put --in-flight=64 --connections=8 --rate=2000"},
 	{"kubernetes-steady", false, "kubernetes --in-flight=64 --connections=8 --rate=1000"},

@@ -3,15 +3,16 @@
 ##@ Benchmarks and load
 
 .PHONY: bench
-bench: build ## benchmark etcd and both engines for ROUNDS rounds, and print medians and ratios; options: WORKLOAD=, MEMBERS=, DISK=, ENGINE=, PIN=1; BARE=1 adds a bare grpc-go baseline; WORKLOAD=kubernetes-pods also takes PODS=, LAST_PHASE=, SKIP=, INCOMPRESSIBLE=1 and TLS=1; MIB= with CGROUP= limits memory; ALONE=1 omits etcd
+bench: build ## benchmark etcd and both engines for ROUNDS rounds, and print medians and ratios; options: WORKLOAD=, MEMBERS=, DISK=, ENGINE=, PIN=1; BARE=1 adds a bare grpc-go baseline; WORKLOAD=kubernetes-pods also takes PODS=, LAST_PHASE=, SKIP=, INCOMPRESSIBLE=1 and TLS=1; WORKLOAD=aging takes WRITES=; MIB= with CGROUP= limits memory; ALONE=1 omits etcd
 	@hack/cluster/kubernetes/binaries.sh etcd etcdutl
 	@go build -o bin/ ./hack/bench $(if $(BARE),./hack/bench/bare)
 	@bin/bench $(if $(ALONE),,-etcd $(METASTORE_CACHE)/kubernetes/bin/etcd) $(if $(MIB),-memory-mib $(MIB) -cgroup '$(CGROUP)') -metastore bin/metastore -engine '$(or $(ENGINE),$(BOTH_ENGINES))' \
-	  -workload '$(or $(WORKLOAD),short)' -rounds $(or $(ROUNDS),5) -seconds $(or $(BENCH_SECONDS),2) -members '$(or $(MEMBERS),1)' \
+	  -workload '$(or $(WORKLOAD),short)' -rounds $(or $(ROUNDS),$(DEFAULT_BENCH_ROUNDS)) -seconds $(or $(BENCH_SECONDS),2) -members '$(or $(MEMBERS),1)' \
 	  $(if $(BARE),-bare bin/bare) -disk '$(or $(DISK),tmpfs)' -client $(or $(CLIENT),lean) -pin=$(if $(PIN),true,false) \
 	  -last-phase '$(LAST_PHASE)' -pods $(or $(PODS),50000) -tls=$(if $(filter-out 0,$(TLS)),true,false) \
-	  -skip '$(SKIP)' -incompressible=$(if $(filter-out 0,$(INCOMPRESSIBLE)),true,false)
+	  -writes $(or $(WRITES),5000000) -skip '$(SKIP)' -incompressible=$(if $(filter-out 0,$(INCOMPRESSIBLE)),true,false)
 BOTH_ENGINES := rocksdb,memory
+DEFAULT_BENCH_ROUNDS = $(if $(filter aging small-cluster,$(WORKLOAD)),1,5)
 
 .PHONY: backup-bench
 backup-bench: build ## benchmark backing up KEYS keys, concurrent puts, and the restore compared with etcdutl and etcd; options: ROUNDS=, ENGINE=, SCRATCH= (the working directory)
