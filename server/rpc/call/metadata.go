@@ -42,8 +42,9 @@ type Metadata struct {
 	// RequestCounter counts requests for the client's API version. It is nil if that version is invalid.
 	RequestCounter prometheus.Counter
 	RequiresLeader bool
-	// FollowsRedirects is set if a member that is cut off may send the client to another.
-	FollowsRedirects bool
+	// AllowsRedirects is set if a member that is cut off may send the client to another, and FollowsRedirects if the
+	// client is known to retry then.
+	AllowsRedirects, FollowsRedirects bool
 	// PolicyAtLastCertCheck is the keyspace's access policy at the time the client's certificate was last
 	// accepted. The certificate is checked again only after the policy changes.
 	PolicyAtLastCertCheck atomic.Pointer[access.Policy]

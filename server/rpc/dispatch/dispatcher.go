@@ -128,6 +128,7 @@ func (d *Dispatcher) parseMetadata(ctx context.Context, m *call.Method) *call.Me
 	leader := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	h.RequiresLeader = len(leader) > 0 && leader[0] == rpctypes.MetadataHasLeader
 	isGoClient := len(version) > 0
-	h.FollowsRedirects = d.opts.RedirectClients && isGoClient
+	h.AllowsRedirects = d.opts.RedirectClients
+	h.FollowsRedirects = h.AllowsRedirects && isGoClient
 	return h
 }

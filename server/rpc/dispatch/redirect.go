@@ -64,7 +64,11 @@ func mayRedirect(h *call.Metadata, request any, st *raftgroup.Status) bool {
 		// for that too, so it must come no earlier than on a stream that had stayed open.
 		return !st.IsLeaderless
 	}
-	return h.FollowsRedirects && !h.RequiresLeader && h.Method.Redirect.Matches(request)
+	// Any other client may fail, so it waits for as long as an election can take. etcd's gRPC proxy is one of them, but
+	// passes the error on to clients that retry.
+	hasWaitedEnough := h.AllowsRedirects && st.IsLeaderless
+	isClientEligible := h.FollowsRedirects || hasWaitedEnough
+	return isClientEligible && !h.RequiresLeader && h.Method.Redirect.Matches(request)
 }
 
 func isRedirectedKeepAlive(h *call.Metadata) bool {

@@ -18,6 +18,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"metastore.io/metastore/hack/test/fault"
 	"metastore.io/metastore/server/test/system/member"
@@ -93,6 +95,17 @@ func TestCutOffFollowerRedirectsClients(t *testing.T) {
 	if r := <-pinned.Watch(clientv3.WithRequireLeader(ctx), "k"); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
 		t.Errorf("a watch that requires a leader got %v", r.Err())
 	}
+
+	// Like etcd's gRPC proxy, a plain gRPC client does not say that it retries.
+	plain := must(grpc.NewClient(follower.ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+	defer plain.Close()
+	member.Eventually(t, time.Minute, func() error {
+		_, err := pb.NewKVClient(plain).Range(member.ContextWithTimeout(t, time.Second), &pb.RangeRequest{Key: []byte("k")})
+		if !strings.Contains(fmt.Sprint(err), "there is no connection available") {
+			return fmt.Errorf("a plain client got %w", err)
+		}
+		return nil
+	})
 
 	heal()
 	expectVersions(t, watch, requests) // A watch that requires no leader stays.
