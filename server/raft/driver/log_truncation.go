@@ -158,8 +158,9 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 	if durable > d.cfg.SnapshotCatchUpEntries {
 		keepFrom = max(first, durable-d.cfg.SnapshotCatchUpEntries)
 	}
-	// Halve the number of retained entries until their size is at most MaxCatchUpBytes.
-	for keepFrom < durable && d.groupLog.EntryBytesAfter(keepFrom) > d.logRetention.Limits.MaxCatchUpBytes {
+	// Halve the number of retained entries until their size is within the limit.
+	maxBytes := d.maxCatchUpBytes()
+	for keepFrom < durable && d.groupLog.EntryBytesAfter(keepFrom) > maxBytes {
 		keepFrom += (durable-keepFrom)/2 + 1
 	}
 	if keepFrom = d.firstIndexNeededAfterSnapshots(first, min(keepFrom, durable)); keepFrom <= first {
@@ -167,6 +168,22 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 	}
 	return keepFrom - 1
 }
+
+// minIdleCatchUpBytes holds the default 5,000 catch-up entries of a lightly loaded Kubernetes cluster.
+const minIdleCatchUpBytes = 16 << 20
+
+// maxCatchUpBytes limits the entries that are retained for slow followers. After a burst, it is no use to retain more
+// than a snapshot would send.
+func (d *Driver) maxCatchUpBytes() int64 {
+	limit := d.logRetention.Limits.MaxCatchUpBytes
+	if limit <= minIdleCatchUpBytes || !d.IsIdle() {
+		return limit
+	}
+	return min(limit, max(d.stateMachine.Load().Size().UsedBytes, minIdleCatchUpBytes))
+}
+
+// IsIdle reports whether the group has recently applied little; see retention.IdleThresholdBytes.
+func (d *Driver) IsIdle() bool { return d.logRetention.IsIdle() }
 
 // truncationIndexToFreeWALSegments returns the last index that can be removed from the log of a group that keeps old
 // WAL segments from being reclaimed, or 0 if there is none. Unlike normal truncation, it retains only the

@@ -3,6 +3,7 @@ package wal
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -113,7 +114,8 @@ func (l *Log) beginAppend(sizeBytes int64) error {
 	l.recordsToWrite = l.recordsToWrite[:0]
 	// The last segment's file may be larger than the configured segment size. Use all of that file before
 	// creating a new one, because the volume may have no space for another file.
-	if t := l.tailSegment(); t.endOffset > segmentHeaderBytes && t.endOffset+sizeBytes > max(l.opts.SegmentSizeBytes, t.sizeBytes) {
+	t := l.tailSegment()
+	if t.endOffset > segmentHeaderBytes && t.endOffset+sizeBytes > max(l.limits.segmentBytes.Load(), t.sizeBytes) {
 		s, err := l.newSegment(t.seq+1, l.nextAppendNumber)
 		if err != nil {
 			return err
@@ -232,10 +234,12 @@ func (l *Log) commitAppend() error {
 		last := i == len(l.recordsToWrite)-1
 		l.encodeBuf = appendRecord(l.encodeBuf, s.endOffset, s.checksumSeed, l.nextAppendNumber, last, &l.recordsToWrite[i])
 	}
+	l.encodeBuf = slices.Grow(l.encodeBuf, int(l.opts.PageBytes)+recordHeaderBytes) // for the padding
 	if err := l.writeAndSync(s, l.encodeBuf); err != nil {
 		return err
 	}
 	s.endOffset += int64(len(l.encodeBuf))
+	l.uncacheUnusedSpace(s)
 	l.nextAppendNumber++
 	if cap(l.encodeBuf) > maxReusedEncodeBufferBytes {
 		l.encodeBuf = nil
@@ -253,7 +257,7 @@ func (l *Log) commitAppend() error {
 	if l.mayReclaimSegments && len(l.segments) > 1 {
 		return l.reclaimSegments()
 	}
-	return nil
+	return l.removeExcessSpare()
 }
 
 func (l *Log) writeAndSync(s *segment, b []byte) error {
@@ -264,7 +268,7 @@ func (l *Log) writeAndSync(s *segment, b []byte) error {
 	}
 	l.sizeBytes.Add(s.sizeBytes - before)
 	begin := time.Now()
-	if _, err := s.file.WriteAt(b, s.endOffset); err != nil {
+	if _, err := s.file.WriteAt(l.padToPage(s, b, s.endOffset), s.endOffset); err != nil {
 		return fmt.Errorf("write %s at offset %d: %w", s.path, s.endOffset, err)
 	}
 	written := time.Now()

@@ -4,7 +4,7 @@
 // all or none of the Append that was in progress. Corruption is reported, and never repaired by guessing. The
 // package starts no goroutines, and uses the clock only to report latencies.
 //
-// Append, TryAppend, Compact and the methods of Group are safe for concurrent use. Groups that append at the
+// Append, TryAppend, Adapt, Compact and the methods of Group are safe for concurrent use. Groups that append at the
 // same time share one write and one fsync. Nothing else may run concurrently with Close.
 //
 // # Files
@@ -102,6 +102,8 @@
 //
 // A new file is zero-filled once, a step ahead of the records, so that later syncs need not allocate blocks.
 // Compact reclaims whole segments: at the next Append that writes to disk, oldest first, and not while a
-// reader is using them. At most two are kept for reuse. Open removes these spares, because the volume may be
-// full. The segment size may change between runs.
+// reader is using them. The size of at most two segments is kept for reuse. Open removes these spares, because
+// the volume may be full. The segment size may change at any time; see Log.Adapt.
+//
+// Each append is padded with zeros to the end of a page, so that it never waits for a read.
 package wal

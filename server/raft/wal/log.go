@@ -30,7 +30,8 @@ var errClosed = errors.New("raft log is closed")
 type Options struct {
 	FS               disk.FS
 	Dir              string       // directory of the segments; created if it is missing
-	SegmentSizeBytes int64        // default 64 MiB, minimum 4 KiB
+	SegmentSizeBytes int64        // default 64 MiB, minimum 4 KiB; see also Log.Adapt
+	PageBytes        int64        // the power of two to which appends are padded; default 4 KiB
 	EntryCacheBytes  int64        // size of each group's entry cache; default 4 MiB
 	Logger           *slog.Logger // optional
 	SaltSource       io.Reader    // source of a new WAL's random checksum salt; default crypto/rand
@@ -68,6 +69,7 @@ type Log struct {
 	opts         Options
 	checksumSalt uint32
 	sizeBytes    atomic.Int64
+	limits       spaceLimits
 
 	mu         sync.Mutex // guards the next three fields; never held across I/O
 	groupsByID map[GroupID]*Group
@@ -80,13 +82,13 @@ type Log struct {
 
 	// The fields below are owned by the goroutine that runs Open, append or Close.
 
-	segments             []*segment // the segments in use, in order; the last one is written to
-	recycledSegmentPaths []string   // paths of reclaimed segment files that are kept for reuse
-	nextAppendNumber     uint64     // sequence number of the next append; the numbering continues across segments
-	endsWithSyncMark     bool       // true if everything is on disk, and the WAL ends with a synced marker record that says so
-	mayReclaimSegments   bool       // true if compactions or resets may have made old segments unnecessary
-	encodeBuf            []byte
-	recordsToWrite       []record
+	segments           []*segment // the segments in use, in order; the last one is written to
+	spares             []spareFile
+	nextAppendNumber   uint64 // sequence number of the next append; the numbering continues across segments
+	endsWithSyncMark   bool   // true if everything is on disk, and the WAL ends with a synced marker record that says so
+	mayReclaimSegments bool   // true if compactions or resets may have made old segments unnecessary
+	encodeBuf          []byte
+	recordsToWrite     []record
 }
 
 // Group returns a group's log, which is empty if the group is new.

@@ -188,7 +188,7 @@ func TestCompactRecyclesSegments(t *testing.T) {
 			spares++
 		}
 	}
-	if spares != maxRecycledSegmentFiles || len(names) > spares+3 || l.SizeBytes() > 3*4096 {
+	if spares != maxSpareSegments || len(names) > spares+3 || l.SizeBytes() > 3*4096 {
 		t.Fatalf("%d bytes in %v", l.SizeBytes(), names)
 	}
 	must(t, l.Compact(1, 250-51)) // readers stop seeing the compacted entries immediately
@@ -217,7 +217,8 @@ func TestOversizedAppend(t *testing.T) {
 	must(t, l.Compact(1, 3))
 	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
 	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(5, 1, 1, 100)}}))
-	for _, spare := range l.recycledSegmentPaths {
+	for _, file := range l.spares {
+		spare := file.path
 		f, err := d.Open(spare)
 		must(t, err)
 		if size, _ := f.SizeBytes(); size > 4096 {
@@ -237,7 +238,7 @@ func TestOpenDropsSpares(t *testing.T) {
 	must(t, l.Close())
 	names, err := d.List(testDir)
 	must(t, err)
-	if !strings.HasPrefix(names[len(names)-maxRecycledSegmentFiles], spareFilePrefix) {
+	if !strings.HasPrefix(names[len(names)-maxSpareSegments], spareFilePrefix) {
 		t.Fatalf("too few spare files in %v", names)
 	}
 	l = mustOpen(t, testOptions(d))

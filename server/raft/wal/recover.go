@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"strings"
 )
@@ -18,6 +19,7 @@ func Open(o Options) (*Log, error) {
 		return nil, err
 	}
 	l := &Log{opts: o, groupsByID: map[GroupID]*Group{}, nextAppendNumber: 1}
+	l.Adapt(math.MaxInt64, false)
 	if err := l.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open raft log: %w", err), l.closeFiles())
 	}
@@ -30,6 +32,9 @@ func (o *Options) setDefaults() error {
 	}
 	if o.SegmentSizeBytes < minSegmentSizeBytes {
 		return fmt.Errorf("raft log: segment size %d is below the minimum of %d bytes", o.SegmentSizeBytes, minSegmentSizeBytes)
+	}
+	if o.PageBytes == 0 {
+		o.PageBytes = defaultPageBytes
 	}
 	if o.EntryCacheBytes == 0 {
 		o.EntryCacheBytes = defaultEntryCacheBytes

@@ -213,7 +213,9 @@ func TestTornAppendDoesNotMixWithTheNext(t *testing.T) {
 // Recovery must not replay them.
 func TestStaleRecordsNeverReplay(t *testing.T) {
 	d := newDisk(t, 1)
-	l := mustOpen(t, testOptions(d))
+	o := testOptions(d)
+	o.PageBytes = 1 // padding would erase the first stale record
+	l := mustOpen(t, o)
 	next := uint64(1)
 	add := func() {
 		must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(next, 1, 1, 400)}}))
@@ -232,7 +234,7 @@ func TestStaleRecordsNeverReplay(t *testing.T) {
 			stale++
 		}
 		d.Crash()
-		l = mustOpen(t, testOptions(d))
+		l = mustOpen(t, o)
 		if got := l.Group(1).LastIndex(); got != next-1 {
 			t.Fatalf("last index %d, want %d", got, next-1)
 		}

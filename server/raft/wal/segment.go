@@ -16,12 +16,9 @@ const (
 	segmentNameDigits = 20
 	spareFilePrefix   = "spare-"
 
-	// maxRecycledSegmentFiles is the maximum number of reclaimed segment files that are kept for reuse.
-	maxRecycledSegmentFiles = 2
-	// Thresholds for Group.PinsSegments. A group pins segments if it still needs at least minPinnedSegments
-	// old ones but has few entries in them: less than its equal share of their size, divided by
-	// pinnedSegmentUsageDivisor.
-	minPinnedSegments, pinnedSegmentUsageDivisor = 2, 4
+	// A group pins segments if it still needs old ones of more than the configured segment size, but has few entries in
+	// them: less than its equal share of their size, divided by pinnedSegmentUsageDivisor.
+	pinnedSegmentUsageDivisor = 4
 	// preallocateStepBytes is how many bytes of a new segment file are preallocated with zeros at a time. A
 	// larger value means that fewer fsyncs have to allocate disk blocks, but makes each of those fsyncs, and
 	// the first startup, slower.
@@ -40,6 +37,8 @@ type segment struct {
 	// endOffset is the file offset at which the next record will be written, and sizeBytes is the size of the
 	// file. The bytes between them are unused. Both fields are owned by the goroutine that runs Append.
 	endOffset, sizeBytes int64
+	// uncachedAtSizeBytes is sizeBytes as of the last call to uncacheUnusedSpace, with the same owner.
+	uncachedAtSizeBytes int64
 	// activeReaderCount counts the reads in progress. The file is not recycled while there are any.
 	activeReaderCount atomic.Int64
 }
@@ -80,12 +79,13 @@ func (l *Log) initSegmentFile(s *segment, firstAppend uint64) error {
 	if err != nil {
 		return err
 	}
+	s.file.DropCache(0) // before the header dirties a large folio; see uncacheUnusedSpace
 	if err := l.growSegment(s, segmentHeaderBytes); err != nil {
 		return err
 	}
 	h := segmentHeader{seq: s.seq, checksumEpoch: segmentEpoch(l.checksumSalt, s.seq), firstAppendNumber: firstAppend}
 	s.checksumSeed = epochCRC(h.checksumEpoch)
-	if _, err := s.file.WriteAt(h.encode(), 0); err != nil {
+	if _, err := s.file.WriteAt(l.padToPage(s, h.encode(), 0), 0); err != nil {
 		return err
 	}
 	if err := s.file.Sync(); err != nil {
@@ -100,13 +100,12 @@ func (l *Log) initSegmentFile(s *segment, firstAppend uint64) error {
 // openSpareFile sets s.file to a reclaimed segment file if there is one, and otherwise to a new file with a
 // temporary "spare-" name. It returns the file's path.
 func (l *Log) openSpareFile(s *segment) (name string, err error) {
-	if len(l.recycledSegmentPaths) == 0 {
+	if len(l.spares) == 0 {
 		name = l.filePath(spareFileName(s.seq))
 		s.file, err = l.opts.FS.Create(name)
 		return name, err
 	}
-	name = l.recycledSegmentPaths[0]
-	l.recycledSegmentPaths = l.recycledSegmentPaths[1:]
+	name = l.takeSpare().path
 	if s.file, err = l.opts.FS.Open(name); err != nil {
 		return name, err
 	}
@@ -115,13 +114,13 @@ func (l *Log) openSpareFile(s *segment) (name string, err error) {
 }
 
 // growSegment extends the segment file with zeros to at least end bytes. It preallocates up to
-// preallocateStepBytes more, but not beyond the configured segment size. The next sync makes the zeros
+// preallocateStepBytes more, but not beyond the segment size. The next sync makes the zeros
 // durable.
 func (l *Log) growSegment(s *segment, end int64) error {
 	if end <= s.sizeBytes {
 		return nil
 	}
-	target := max(end, min(end+preallocateStepBytes, l.opts.SegmentSizeBytes))
+	target := max(end, min(l.roundUpToPage(end+preallocateStepBytes), l.limits.segmentBytes.Load()))
 	for s.sizeBytes < target {
 		n := min(target-s.sizeBytes, zeroBufferBytes)
 		if _, err := s.file.WriteAt(zeroBuffer[:n], s.sizeBytes); err != nil {
@@ -159,13 +158,17 @@ func (l *Log) oldestNeededSegmentSeq() uint64 {
 	last := l.tailSegment().seq
 	oldest := last
 	for _, g := range groups {
-		pinned := uint64(0)
+		var pinnedBytes int64
 		if g.firstNeededSegmentSeq != 0 {
 			oldest = min(oldest, g.firstNeededSegmentSeq)
-			pinned = last - g.firstNeededSegmentSeq
+			for _, s := range l.segments {
+				if s.seq >= g.firstNeededSegmentSeq && s.seq < last {
+					pinnedBytes += min(s.sizeBytes, l.opts.SegmentSizeBytes)
+				}
+			}
 		}
-		sparse := g.EntryBytesAfter(0) < int64(pinned)*l.opts.SegmentSizeBytes/int64(pinnedSegmentUsageDivisor*len(groups))
-		g.pinsSegments.Store(pinned >= minPinnedSegments && sparse)
+		sparse := g.EntryBytesAfter(0) < pinnedBytes/int64(pinnedSegmentUsageDivisor*len(groups))
+		g.pinsSegments.Store(pinnedBytes > l.opts.SegmentSizeBytes && sparse)
 	}
 	return oldest
 }
@@ -173,25 +176,5 @@ func (l *Log) oldestNeededSegmentSeq() uint64 {
 // PinsSegments reports whether a few entries of this group keep several old segments from being reclaimed.
 // The caller should then compact those entries, unless a follower needs them.
 func (g *Group) PinsSegments() bool { return g.pinsSegments.Load() }
-
-// recycleSegment keeps the file of an unneeded segment for reuse, or deletes it if it is oversized or enough
-// files are kept already.
-func (l *Log) recycleSegment(s *segment) error {
-	if err := s.file.Close(); err != nil {
-		return err
-	}
-	if len(l.recycledSegmentPaths) >= maxRecycledSegmentFiles || s.sizeBytes > l.opts.SegmentSizeBytes {
-		if err := l.opts.FS.Remove(s.path); err != nil {
-			return err
-		}
-		return l.opts.FS.SyncDir(l.opts.Dir)
-	}
-	spare := l.filePath(spareFileName(s.seq))
-	if err := l.opts.FS.Rename(s.path, spare); err != nil {
-		return err
-	}
-	l.recycledSegmentPaths = append(l.recycledSegmentPaths, spare)
-	return l.opts.FS.SyncDir(l.opts.Dir)
-}
 
 func (l *Log) filePath(base string) string { return filepath.Join(l.opts.Dir, base) }

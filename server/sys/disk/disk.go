@@ -42,4 +42,6 @@ type File interface {
 	Truncate(sizeBytes int64) error
 	// Sync makes all written bytes, and the file's size, durable.
 	Sync() error
+	// DropCache asks the OS to drop the synced pages from offset on from its page cache.
+	DropCache(offset int64)
 }

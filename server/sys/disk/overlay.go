@@ -251,3 +251,5 @@ func (h *overlayHandle) Close() error {
 	}
 	return h.baseFile.Close()
 }
+
+func (*overlayHandle) DropCache(int64) {}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 func syncData(f *os.File) error {
@@ -17,4 +19,8 @@ func syncData(f *os.File) error {
 		}
 		return nil
 	}
+}
+
+func (f osFile) DropCache(offset int64) {
+	_ = unix.Fadvise(int(f.Fd()), offset, 0, unix.FADV_DONTNEED) // it is only advice
 }

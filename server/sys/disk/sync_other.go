@@ -5,3 +5,5 @@ package disk
 import "os"
 
 func syncData(f *os.File) error { return f.Sync() }
+
+func (osFile) DropCache(int64) {}

@@ -129,3 +129,5 @@ func (f *fileHandle) Close() error {
 	f.closed = true
 	return nil
 }
+
+func (*fileHandle) DropCache(int64) {}
