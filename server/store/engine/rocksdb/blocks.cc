@@ -95,3 +95,9 @@ size_t ms_free_blocks() {
   for (void* block : unused) operator delete(block);
   return left;
 }
+
+void ms_release_free_memory() {
+#ifdef __GLIBC__
+  malloc_trim(0);
+#endif
+}

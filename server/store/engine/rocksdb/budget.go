@@ -5,7 +5,6 @@ package rocksdb
 import (
 	"errors"
 	"fmt"
-	"math/bits"
 	"sync"
 
 	"github.com/linxGnu/grocksdb"
@@ -24,7 +23,7 @@ type SharedBudget struct {
 	shareCount int
 	// blockCache is the RocksDB block cache that all engines share. It exists only while engineCount is
 	// positive.
-	blockCache *grocksdb.Cache
+	blockCache *blockCache
 	// engineCount is the number of engines that are open or being opened.
 	engineCount int
 	// openerByEngine maps each open engine to its Opener, from which the engine's options are recomputed when
@@ -76,24 +75,7 @@ func (b *SharedBudget) acquireBlockCache(o Options) (parts int, cache *grocksdb.
 	if b.engineCount++; b.engineCount == 1 {
 		b.blockCache = newBlockCache(o.BlockCacheBytes)
 	}
-	return b.shareCount, b.blockCache
-}
-
-const (
-	// minCacheShardBytes is the minimum size of a block cache shard. Half of a shard is reserved for indexes
-	// and filters, and those of one SST file take up to about 1 MiB. With RocksDB's minimum of 512 KiB, they
-	// would evict each other, and be read again for every lookup.
-	minCacheShardBytes = 16 << 20
-	// maxCacheShardBits is RocksDB's own limit on the default number of shards, as a power of two.
-	maxCacheShardBits = 6
-)
-
-func newBlockCache(sizeBytes int64) *grocksdb.Cache {
-	o := grocksdb.NewLRUCacheOptions()
-	defer o.Destroy()
-	o.SetCapacity(uint(sizeBytes))
-	o.SetNumShardBits(min(bits.Len64(uint64(sizeBytes/minCacheShardBytes/2)), maxCacheShardBits))
-	return grocksdb.NewLRUCacheWithOptions(o)
+	return b.shareCount, b.blockCache.Cache
 }
 
 // registerEngine adds a newly opened engine to the budget. parts is the share count for which the engine was

@@ -21,6 +21,9 @@ extern "C" void msCorruptCompactionsDone(uintptr_t report);
 
 namespace {
 
+// tolerated is whether the compaction on this thread may fail with corruption.
+thread_local bool tolerated = false;
+
 // CorruptCompactions keeps the database writable after a compaction has read a corrupt block. Such a
 // compaction changes nothing, and RocksDB retries it after a second. Once flushes or writes would have to
 // wait for it, which would be forever, the error takes effect and fails them.
@@ -30,14 +33,14 @@ class CorruptCompactions : public rocksdb::EventListener {
   ~CorruptCompactions() override { msCorruptCompactionsDone(report_); }
 
   void OnCompactionCompleted(rocksdb::DB* db, const rocksdb::CompactionJobInfo& job) override {
-    tolerated_ = job.status.IsCorruption() && !NextFlushStalls(db, job.cf_name);
-    if (tolerated_) msCorruptCompaction(report_, job.status.ToString().data());
+    tolerated = job.status.IsCorruption() && !NextFlushStalls(db, job.cf_name);
+    if (tolerated) msCorruptCompaction(report_, job.status.ToString().data());
   }
 
   // For a failed compaction, OnBackgroundError follows OnCompactionCompleted on the same thread.
   void OnBackgroundError(rocksdb::BackgroundErrorReason reason, rocksdb::Status* error) override {
     const bool corrupt_compaction = reason == rocksdb::BackgroundErrorReason::kCompaction && error->IsCorruption();
-    if (std::exchange(tolerated_, false) && corrupt_compaction) *error = rocksdb::Status::OK();
+    if (std::exchange(tolerated, false) && corrupt_compaction) *error = rocksdb::Status::OK();
   }
 
  private:
@@ -52,7 +55,6 @@ class CorruptCompactions : public rocksdb::EventListener {
   }
 
   const uintptr_t report_;
-  static inline thread_local bool tolerated_ = false;
 };
 
 }  // namespace
@@ -60,3 +62,5 @@ class CorruptCompactions : public rocksdb::EventListener {
 void ms_tolerate_corrupt_compactions(rocksdb_options_t* options, uintptr_t report) {
   options->rep.listeners.push_back(std::make_shared<CorruptCompactions>(report));
 }
+
+void ms_tolerate_corruption_on_thread(int tolerate) { tolerated = tolerate; }

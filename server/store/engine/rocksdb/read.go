@@ -55,7 +55,9 @@ func (e *rocksEngine) getMany(s engine.Space, at nativeSnapshot, keys, values []
 	}
 	defer e.callGate.leave()
 	n := min(len(keys), maxGetManyKeys)
-	return e.native.getMany(s, at, keys[:n], values[:n], mem)
+	n, err := e.native.getMany(s, at, keys[:n], values[:n], mem)
+	e.budget.blockCache.recordRead(values[:n])
+	return n, err
 }
 
 func (e *rocksEngine) scan(s engine.Space, at nativeSnapshot, from, to []byte, fn func(key, value []byte) (bool, error)) error {

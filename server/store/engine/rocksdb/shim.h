@@ -140,6 +140,15 @@ size_t ms_scan_step(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const cha
                     const char* to, size_t to_len, char* buf, size_t cap, size_t* looks, size_t* need,
                     char** next, size_t* next_len, char** err);
 
+// ms_merge_small_tables merges one run of adjacent small SST files, of at most max_bytes in total, if there is one.
+void ms_merge_small_tables(rocksdb_t* db, rocksdb_column_family_handle_t* cf, uint64_t max_bytes, char** err);
+
+// ms_tolerate_corruption_on_thread keeps the database writable if a compaction on the calling thread finds corruption.
+void ms_tolerate_corruption_on_thread(int tolerate);
+
+// ms_release_free_memory returns the free pages of the C heap to the OS.
+void ms_release_free_memory(void);
+
 // ms_load_open starts writing the SST files for one part of a bulk load into an empty column family.
 // part is the index of that part.
 void* ms_load_open(rocksdb_t* db, rocksdb_column_family_handle_t* cf, size_t part);

@@ -39,3 +39,9 @@ func NewSharedBudget() *SharedBudget { return &SharedBudget{} }
 
 // SetShareCount does nothing in builds without RocksDB.
 func (b *SharedBudget) SetShareCount(int) error { return nil }
+
+// AdaptBlockCache does nothing in builds without RocksDB.
+func (b *SharedBudget) AdaptBlockCache(int64) {}
+
+// MergeSmallTables does nothing in builds without RocksDB.
+func (b *SharedBudget) MergeSmallTables() error { return nil }
