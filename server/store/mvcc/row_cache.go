@@ -41,6 +41,9 @@ type rowCache struct {
 	chunks []rowCacheChunk
 	// firstChunkNumber is the sequence number of chunks[0]. Chunks are numbered consecutively.
 	firstChunkNumber uint32
+	// expiredChunks counts the oldest chunks that were full before the last compaction but one, and agingChunks those
+	// that were full before the last one.
+	expiredChunks, agingChunks int
 	// countStoreKeys returns the number of keys in the store.
 	countStoreKeys func() int
 	maxBytes       int
@@ -136,6 +139,16 @@ func (c *rowCache) add(rows []cachedRow) {
 	}
 }
 
+// recordCompaction expires the rows that were cached before the previous compaction, so that removed rows do not fill
+// the cache. Reading the others again once per compaction costs less than finding out which ones were removed.
+func (c *rowCache) recordCompaction() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.expiredChunks = c.agingChunks
+	c.agingChunks = max(len(c.chunks)-1, 0)
+	c.evictOldestChunks()
+}
+
 // nextChunkBytes returns the size for a new chunk that must hold a row of the given size. Chunks double in
 // size, so that a few rows use little memory.
 func (c *rowCache) nextChunkBytes(row int) int {
@@ -154,7 +167,8 @@ func (c *rowCache) evictOldestChunks() {
 	}
 	maxRows := 2*c.countStoreKeys() + rowCacheHeadroomRows
 	for n := 0; n < maxChunksPerEviction && len(c.chunks) > 0; n++ {
-		if withinLimits := len(c.chunks) <= maxChunks && c.locations.rowCount <= maxRows; withinLimits {
+		withinLimits := len(c.chunks) <= maxChunks && c.locations.rowCount <= maxRows
+		if withinLimits && c.expiredChunks == 0 {
 			break
 		}
 		for _, id := range c.chunks[0].rowRevisions {
@@ -163,6 +177,8 @@ func (c *rowCache) evictOldestChunks() {
 		c.chunks[0] = rowCacheChunk{}
 		c.chunks = c.chunks[1:]
 		c.firstChunkNumber++
+		c.expiredChunks = max(c.expiredChunks-1, 0)
+		c.agingChunks = max(c.agingChunks-1, 0)
 	}
 }
 

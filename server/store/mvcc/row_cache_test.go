@@ -174,3 +174,20 @@ func TestLongReadsDoNotCacheLargeRows(t *testing.T) {
 		}
 	}
 }
+
+func TestRowCacheDropsCompactedRows(t *testing.T) {
+	s := openStore(t, &slow{Engine: openEngine(t, t.TempDir())})
+	const rowsPerCompaction, rowBytes = 50, 8 << 10
+	for range 15 {
+		for range rowsPerCompaction {
+			put(t, s, "k", string(make([]byte, rowBytes)))
+			if _, err := s.Range([]byte("k"), nil, RangeOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		compact(t, s, s.Rev())
+	}
+	if got := s.rowCache.bytes(); got > 3*rowsPerCompaction*rowBytes {
+		t.Errorf("the cache has %d bytes for one live row", got)
+	}
+}

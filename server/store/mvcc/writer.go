@@ -391,12 +391,16 @@ func (w *Writer) Publish() {
 	s.mu.Lock()
 	s.index.Publish()
 	s.publishedRev.Store(w.rev)
-	if s.compactRev.Load() != w.compactRev {
+	hasCompacted := s.compactRev.Load() != w.compactRev
+	if hasCompacted {
 		s.compactRev.Store(w.compactRev)
 		s.hashes.recordCompaction(w.compactRev)
 	}
 	s.updateKeyLimitReached()
 	s.mu.Unlock()
+	if hasCompacted && s.rowCache != nil {
+		s.rowCache.recordCompaction()
+	}
 	w.batchOpen = false
 	w.batchStartRev = w.rev
 	w.releaseMemory()
