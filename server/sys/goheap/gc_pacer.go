@@ -29,6 +29,8 @@ const (
 	// minLiveBytesForHugePages is the live heap size at which huge pages are requested for the whole heap.
 	// Below it, they are requested only for the first initialHugePageRegionBytes.
 	minLiveBytesForHugePages = 24 << 20
+	// minHeadroomBytesForHugePages is the headroom from which a small heap counts as busy, and gets huge pages too.
+	minHeadroomBytesForHugePages = 24 << 20
 	// hugePageRegionBytes is how much of a large heap is backed by huge pages; it equals the default storage
 	// quota. A small heap uses initialHugePageRegionBytes instead, because the Go runtime allocates about
 	// 0.1% of the region's size for metadata.
@@ -58,6 +60,7 @@ func startGCPacer(limitBytes int64) (started, stop func()) {
 		enableHugePages(hugePageRegionBytes, limitBytes, 0)
 		return func() {}, func() {}
 	}
+	allowHugePages(false)
 	enableHugePages(initialHugePageRegionBytes, limitBytes, 0)
 	p := &gcPacer{
 		heapLimitBytes: limitBytes, headroomBytes: minGCHeadroomBytes, lastGCTime: time.Now(),
@@ -76,6 +79,7 @@ func startGCPacer(limitBytes int64) (started, stop func()) {
 type gcPacer struct {
 	heapLimitBytes, headroomBytes int64
 	lastGCTime                    time.Time // when the last garbage collection finished
+	lastLiveBytes                 int64
 	currentGCPercent              int
 	stopCh                        chan struct{}
 	idleTimer                     *time.Timer
@@ -112,13 +116,17 @@ func (p *gcPacer) adjustGCPercent() {
 		return
 	default:
 	}
-	if !p.forcedGCPending.Swap(false) {
-		p.idleTimer.Reset(idleTimeout)
-	}
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
 	liveBytes := int64(live[0].Value.Uint64())
 	now := time.Now()
+	// Under a light and steady load there is little to return, and doing so would double the collections.
+	isSteady := now.Sub(p.lastGCTime) > idleTimeout && liveBytes < p.lastLiveBytes+minGCHeadroomBytes
+	isLean := isSteady && liveBytes < minLiveBytesForHugePages
+	if !p.forcedGCPending.Swap(false) && !isLean {
+		p.idleTimer.Reset(idleTimeout)
+	}
+	p.lastLiveBytes = liveBytes
 	p.headroomBytes = nextGCHeadroomBytes(p.headroomBytes, p.heapLimitBytes, now.Sub(p.lastGCTime))
 	p.lastGCTime = now
 	percent := gcPercentForHeadroom(liveBytes, p.headroomBytes)
@@ -129,6 +137,7 @@ func (p *gcPacer) adjustGCPercent() {
 		p.currentGCPercent = percent
 		debug.SetGCPercent(percent)
 	}
+	allowHugePages(liveBytes >= minLiveBytesForHugePages || p.headroomBytes >= minHeadroomBytesForHugePages)
 	if liveBytes >= minLiveBytesForHugePages && !p.hugePagesRequested {
 		p.hugePagesRequested = true
 		// enableHugePages waits for a garbage collection, so it must not run on the finalizer goroutine.
@@ -144,7 +153,7 @@ func nextGCHeadroomBytes(headroomBytes, limitBytes int64, interval time.Duration
 	case interval < frequentGCThreshold:
 		headroomBytes += headroomBytes / 2
 	case interval > infrequentGCThreshold:
-		headroomBytes -= headroomBytes / 4
+		headroomBytes = min(headroomBytes-headroomBytes/4, headroomBytes/int64(interval/infrequentGCThreshold))
 	}
 	headroomBytes = min(max(headroomBytes, minGCHeadroomBytes), maxGCHeadroomBytes)
 	if limitBytes > 0 {

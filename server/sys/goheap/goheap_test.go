@@ -36,7 +36,8 @@ func TestNextHeadroom(t *testing.T) {
 		{36 * mib, 0, 10 * time.Millisecond, 40 * mib},
 		{16 * mib, 128 * mib, 10 * time.Millisecond, 16 * mib}, // a busy member in a small container
 		{32 * mib, 0, 700 * time.Millisecond, 32 * mib},
-		{32 * mib, 0, 2 * time.Second, 24 * mib}, // a mostly idle member
+		{32 * mib, 0, 1500 * time.Millisecond, 24 * mib},
+		{40 * mib, 0, 5 * time.Second, 8 * mib}, // a burst has ended
 		{5 * mib, 0, 2 * time.Second, 4 * mib},
 	} {
 		if got := nextGCHeadroomBytes(tc.room, tc.limit, tc.interval); got != tc.want {

@@ -48,3 +48,19 @@ func canMapAddressSpace(size int64) bool {
 	b, err := unix.Mmap(-1, 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return err == nil && unix.Munmap(b) == nil
 }
+
+// inheritedTHPDisable is not 0 if the parent process has disabled huge pages.
+var inheritedTHPDisable, _ = unix.PrctlRetInt(unix.PR_GET_THP_DISABLE, 0, 0, 0, 0)
+
+// allowHugePages sets whether the process gets new huge pages, also on systems that always provide them. They would
+// double the memory of a small, quiet member, because the kernel keeps filling in the pages that Go has released.
+func allowHugePages(isAllowed bool) {
+	if inheritedTHPDisable != 0 {
+		return
+	}
+	var disable uintptr
+	if !isAllowed {
+		disable = 1
+	}
+	_ = unix.Prctl(unix.PR_SET_THP_DISABLE, disable, 0, 0, 0) // on failure, the system's setting applies
+}
