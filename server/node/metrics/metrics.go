@@ -45,7 +45,7 @@ func New() *Metrics {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	for _, part := range [][]prometheus.Collector{
-		log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(),
+		log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), {peers},
 		newFileDescriptorMetrics(), newAlwaysZeroEtcdMetrics(),
 	} {
 		r.MustRegister(part...)
@@ -62,6 +62,7 @@ func New() *Metrics {
 // contacts its peers.
 func (m *Metrics) RegisterMemberMetrics(id uint64, groups *driver.Groups, features featuregate.MutableFeatureGate) {
 	m.peerMetrics.localMemberID = strconv.FormatUint(id, 16)
+	m.peerMetrics.isRemoved = func(id uint64) bool { return groups.FirstDriver().Machine().IsMemberRemoved(id) }
 	m.Registry.MustRegister(append(newRaftGroupCollectors(groups), newFeatureGateMetrics(features))...)
 }
 

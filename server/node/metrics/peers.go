@@ -1,7 +1,9 @@
 package metrics
 
 import (
+	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -9,10 +11,13 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// peerMetrics observes the traffic between this member and its peers. localMemberID must be set before first
-// use.
+// peerMetrics observes the traffic between this member and its peers. localMemberID and isRemoved must be set
+// before first use.
 type peerMetrics struct {
 	localMemberID string
+	isRemoved     func(id uint64) bool
+	// labelByPeer maps the ID of each peer that may have time series to its label value.
+	labelByPeer sync.Map
 
 	activePeers                                             *prometheus.GaugeVec
 	disconnectsTotal                                        *prometheus.CounterVec
@@ -70,8 +75,14 @@ func newSnapshotTransferMetrics(verb, nouns, label string) snapshotTransferMetri
 	}
 }
 
-func (m snapshotTransferMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.successesTotal, m.failuresTotal, m.inflightTransfers, m.transferDuration}
+// metricVec is a metric with labels.
+type metricVec interface {
+	prometheus.Collector
+	DeletePartialMatch(prometheus.Labels) int
+}
+
+func (m snapshotTransferMetrics) vectors() []metricVec {
+	return []metricVec{m.successesTotal, m.failuresTotal, m.inflightTransfers, m.transferDuration}
 }
 
 // recordTransferStart records the start of a snapshot transfer. The caller must call done with the result.
@@ -89,11 +100,37 @@ func (m snapshotTransferMetrics) recordTransferStart(id string) (done func(error
 	}
 }
 
-func (m *peerMetrics) collectors() []prometheus.Collector {
-	own := []prometheus.Collector{
+func (m *peerMetrics) vectors() []metricVec {
+	own := []metricVec{
 		m.activePeers, m.disconnectsTotal, m.sentBytes, m.receivedBytes, m.sendFailures, m.receiveFailures, m.roundTripDuration,
 	}
-	return append(append(own, m.snapshotSends.collectors()...), m.snapshotReceives.collectors()...)
+	return slices.Concat(own, m.snapshotSends.vectors(), m.snapshotReceives.vectors())
+}
+
+// Describe implements prometheus.Collector.
+func (m *peerMetrics) Describe(ch chan<- *prometheus.Desc) {
+	for _, v := range m.vectors() {
+		v.Describe(ch)
+	}
+}
+
+// Collect omits removed members. Deleting their series only at the removal would miss the events of the connections
+// that close afterwards.
+func (m *peerMetrics) Collect(ch chan<- prometheus.Metric) {
+	var obsolete []prometheus.Labels
+	for id, label := range m.labelByPeer.Range {
+		if m.isRemoved(id.(uint64)) {
+			for _, name := range []string{"Remote", "To", "From"} {
+				obsolete = append(obsolete, prometheus.Labels{name: label.(string)})
+			}
+		}
+	}
+	for _, v := range m.vectors() {
+		for _, labels := range obsolete {
+			v.DeletePartialMatch(labels)
+		}
+		v.Collect(ch)
+	}
 }
 
 // ForPeer returns the observer for one peer. It resolves the label values of the per-message metrics once,
@@ -101,6 +138,7 @@ func (m *peerMetrics) collectors() []prometheus.Collector {
 // time series before its first event.
 func (m *peerMetrics) ForPeer(id uint64) peer.PeerObserver {
 	other := strconv.FormatUint(id, 16)
+	m.labelByPeer.Store(id, other)
 	return &peerObserver{
 		metrics: m, peerID: other,
 		sentBytes: m.sentBytes.WithLabelValues(other), receivedBytes: m.receivedBytes.WithLabelValues(other),

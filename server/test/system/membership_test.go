@@ -60,6 +60,15 @@ func TestGrowAndShrink(t *testing.T) {
 		if code := gone.WaitForExitCode(10 * time.Second); code != exit.MemberRemoved {
 			t.Fatalf("the removed member ended with code %d", code)
 		}
+		member.Eventually(t, member.RequestTimeout, func() error {
+			metrics := member.HTTPGet(t, members[0].ClientURL()+"/metrics")
+			for m, id := range ids {
+				if hasSeries := strings.Contains(metrics, fmt.Sprintf(`="%x"`, id)); hasSeries == (m == gone) {
+					return fmt.Errorf("%s has time series: %t", m.Name, hasSeries)
+				}
+			}
+			return nil
+		})
 		// The removed member must not be able to rejoin.
 		gone.Start()
 		if code := gone.WaitForExitCode(20 * time.Second); code != exit.MemberRemoved {
