@@ -17,7 +17,7 @@ const (
 	autoDefragRestFactor = 4
 	// minUncertainBytes is the smallest error in the used size that is worth a defragmentation.
 	minUncertainBytes = 256 << 10
-	// autoDefragRetryInterval is the delay after a failed defragmentation, for example because the disk was
+	// autoDefragRetryInterval is the longest delay after a failed defragmentation, for example because the disk was
 	// full.
 	autoDefragRetryInterval = time.Minute
 )
@@ -26,12 +26,9 @@ const (
 // engines reclaim unused space only during writes. Without this loop, an idle member could occupy more disk
 // space than the quota allows for a long time.
 func (n *Node) runAutoDefrag(ctx context.Context) {
-	tick := time.NewTicker(autoDefragInterval)
-	defer tick.Stop()
 	var unreclaimedBytes int64
 	var restUntil time.Time
-	for n.waitForTick(ctx, tick) {
-		tick.Reset(autoDefragInterval)
+	for n.waitForTick(ctx, autoDefragInterval) {
 		before := n.firstGroupDriver.Machine().Size()
 		unreclaimedBytes = min(unreclaimedBytes, before.TotalBytes-before.UsedBytes)
 		isResting := time.Now().Before(restUntil) && !isAutoDefragUrgent(before, n.cfg.QuotaBackendBytes)
@@ -49,7 +46,7 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 		case err := <-done:
 			if err != nil {
 				n.cfg.Logger.Warn("automatic defragmentation failed; will retry", "error", err)
-				tick.Reset(autoDefragRetryInterval)
+				n.waitForTick(ctx, autoDefragRetryInterval)
 				continue
 			}
 		}

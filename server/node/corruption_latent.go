@@ -64,9 +64,8 @@ func (n *Node) checkLatentCorruptionAtStartup(ctx context.Context) error {
 
 // runLatentCorruptionExit stops a member with latent corruption once the others no longer need it.
 func (n *Node) runLatentCorruptionExit(ctx context.Context) {
-	tick := time.NewTicker(time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond)
-	defer tick.Stop()
-	for passed := 0; n.waitForTick(ctx, tick); {
+	interval := time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond
+	for passed := 0; n.waitForTick(ctx, interval); {
 		cause := n.latentCorruption.Load()
 		if cause == nil || !n.othersHaveQuorum(ctx) {
 			passed = 0

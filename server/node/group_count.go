@@ -20,9 +20,7 @@ const (
 // reconcileGroupCount adds Raft groups until the cluster has the configured number, while this member leads
 // the first group. It logs a failure only when the error differs from the previous one.
 func (n *Node) reconcileGroupCount(ctx context.Context) {
-	tick := time.NewTicker(groupCountCheckInterval)
-	defer tick.Stop()
-	for lastError := ""; n.waitForTick(ctx, tick); {
+	for lastError := ""; n.waitForTick(ctx, groupCountCheckInterval); {
 		if n.firstGroupDriver.Status().IsLeader() && n.missingGroupCount() > 0 {
 			err := n.addMissingGroups(ctx)
 			if err != nil && ctx.Err() == nil && err.Error() != lastError {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/peer"
@@ -47,18 +46,9 @@ func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 		return nil, err
 	}
 	g.SetStateMachineOwner(h)
-	n.sleepUntilNextRaftTick()
 	h.Start(n.peerTransport.ForGroup(i.ID), nil)
 	n.cfg.Logger.Info("opened a Raft group", "group", i.ID)
 	return h, nil
-}
-
-// sleepUntilNextRaftTick sleeps until the next tick of the first Raft group, so that a group started right
-// afterwards ticks at the same moments. The heartbeats of all groups then share wake-ups and network writes,
-// which more than halves the CPU usage of an idle group.
-func (n *Node) sleepUntilNextRaftTick() {
-	interval := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond
-	time.Sleep(interval - time.Since(n.raftTickerStartTime)%interval)
 }
 
 // openNewRaftGroupsLoop opens the Raft groups that are added to the cluster while this member is running.

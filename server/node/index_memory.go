@@ -18,9 +18,7 @@ const indexAlarmTimeout = 2 * time.Second
 //
 // A replica's growth raises no alarm. The replica pauses instead, and resumes by itself when its source is compacted.
 func (n *Node) runIndexMemoryMonitor(ctx context.Context) {
-	tick := time.NewTicker(quotaCheckInterval)
-	defer tick.Stop()
-	for n.waitForTick(ctx, tick) {
+	for n.waitForTick(ctx, quotaCheckInterval) {
 		before := n.latestIndexMemory()
 		m := n.measureIndexMemory()
 		hasGrown := m.WritableBytes > before.WritableBytes

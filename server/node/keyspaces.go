@@ -94,11 +94,9 @@ func anyKeyspacePurged(previous, current []raftgroup.SoftDeletedKeyspace) bool {
 const keyspaceCleanupInterval = time.Second
 
 func (n *Node) runKeyspaceCleanup(ctx context.Context) {
-	tick := time.NewTicker(keyspaceCleanupInterval)
-	defer tick.Stop()
 	lastPurge := time.Now()
 	var deleted []raftgroup.SoftDeletedKeyspace
-	for n.waitForTick(ctx, tick) {
+	for n.waitForTick(ctx, keyspaceCleanupInterval) {
 		if err := n.raftGroups.Catalog().AbortOrphanedImports(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to remove an abandoned keyspace import", "error", err)
 		}

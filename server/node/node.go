@@ -55,9 +55,7 @@ type Node struct {
 	firstGroupDriver    *driver.Driver
 	raftGroups          *driver.Groups // raftGroups holds the drivers of all Raft groups, including the first.
 	groupsChangedCh     chan struct{}
-	// raftTickerStartTime is when the first Raft group started its tick timer. Other groups align their ticks with
-	// it.
-	raftTickerStartTime time.Time
+	rocksDBBudget       *rocksdb.SharedBudget
 	peerTransport       *peer.Transport
 	slowLeaderMonitor   *slowleader.Monitor
 	servers             *listen.Servers
@@ -93,9 +91,10 @@ func newNode(c *config.Config) *Node {
 // Stop closes the directory.
 func (n *Node) attachDataDir(dir *datadir.Dir) {
 	n.dataDir = dir
+	n.rocksDBBudget = rocksdb.NewSharedBudget()
 	n.storage = storage.New(dir, storage.Options{
 		Config: n.cfg, ResourceBudgets: n.resourceBudgets, Metrics: n.metrics,
-		RocksDBBudget: rocksdb.NewSharedBudget(), WrapEngineOpener: n.wrapEngineOpener,
+		RocksDBBudget: n.rocksDBBudget, WrapEngineOpener: n.wrapEngineOpener,
 		OnLatentCorruption: n.onLatentCorruption,
 		IndexMemory:        n.latestIndexMemory,
 	})
@@ -177,6 +176,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 		n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks,
 		n.runScrub, n.runLatentCorruptionExit, n.runKeyspaceCleanup, n.openNewRaftGroupsLoop, n.reconcileGroupCount,
 		n.api.RunReplicas, n.api.RunQuotaProtection, n.api.RunPrefixMetrics, n.runIndexMemoryMonitor, n.runSlowLeaderMonitor,
+		n.runFootprintControl, n.runTableMerges,
 	} {
 		n.backgroundWG.Go(func() { run(background) })
 	}
@@ -231,7 +231,6 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 			return err
 		}
 	}
-	n.raftTickerStartTime = time.Now()
 	n.firstGroupDriver.Start(n.peerTransport, contacts)
 	if err := n.raftGroups.OpenMissingGroups(); err != nil {
 		return err

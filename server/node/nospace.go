@@ -49,9 +49,7 @@ func usageForAlarm(size engine.SpaceUsage, isProtected bool) int64 {
 
 func (n *Node) runQuotaMonitor(ctx context.Context) {
 	f := quotaMonitor{quotaBytes: n.resourceBudgets.QuotaBytes(), lastRowBytes: totalRowBytes(n.groupSizes())}
-	tick := time.NewTicker(quotaCheckInterval)
-	defer tick.Stop()
-	for n.waitForTick(ctx, tick) {
+	for n.waitForTick(ctx, quotaCheckInterval) {
 		if err := n.raftGroups.Catalog().AbortKeyspaceCopiesIfFull(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
 		}

@@ -49,9 +49,7 @@ func (n *Node) publishMemberAttributes(ctx context.Context) {
 	settled := n.haveAllMembersStarted() && n.tryRaiseToInitialFeatureLevel(ctx)
 	close(n.readyCh)
 	n.cfg.Logger.Info("ready to serve client requests")
-	tick := time.NewTicker(featureLevelRaiseRetryInterval)
-	defer tick.Stop()
-	for !settled && n.waitForTick(ctx, tick) {
+	for !settled && n.waitForTick(ctx, featureLevelRaiseRetryInterval) {
 		settled = n.tryRaiseToInitialFeatureLevel(ctx)
 	}
 }

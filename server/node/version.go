@@ -18,9 +18,7 @@ const clusterVersionCheckInterval = time.Second
 // reconcileClusterVersion keeps the cluster version at its desired value while this member is the leader. A
 // downgrade lowers the version, and canceling the downgrade raises it again.
 func (n *Node) reconcileClusterVersion(ctx context.Context) {
-	tick := time.NewTicker(clusterVersionCheckInterval)
-	defer tick.Stop()
-	for n.waitForTick(ctx, tick) {
+	for n.waitForTick(ctx, clusterVersionCheckInterval) {
 		m := n.firstGroupDriver.Machine()
 		// Keep the feature level in the data directory's metadata up to date. It is normally written before
 		// the cluster raises the level, but a member that catches up from a Raft snapshot misses that step.

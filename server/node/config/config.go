@@ -33,6 +33,8 @@ type Config struct {
 	DataDir        string
 	StorageEngine  string
 	RocksDBOptions rocksdb.Options
+	// AdaptiveBlockCache treats the size of the block cache as a ceiling.
+	AdaptiveBlockCache bool
 
 	ListenClientURLs, AdvertiseClientURLs []url.URL
 	// KeyspaceDomain is an optional comma-separated list of DNS domains. A client that connects to the host

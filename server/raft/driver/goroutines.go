@@ -3,6 +3,8 @@ package driver
 import (
 	"runtime"
 	"time"
+
+	"metastore.io/metastore/server/sys/tick"
 )
 
 const (
@@ -32,7 +34,7 @@ func (d *Driver) runRaftLoop() {
 		d.fail(err)
 		return
 	}
-	ticker := time.NewTicker(d.cfg.TickInterval)
+	ticker := time.NewTimer(tick.Until(d.cfg.TickInterval))
 	defer ticker.Stop()
 	for {
 		ticked := false
@@ -42,6 +44,7 @@ func (d *Driver) runRaftLoop() {
 		case <-d.inbox.wakeCh:
 			d.yieldForBatching()
 		case <-ticker.C:
+			ticker.Reset(tick.Until(d.cfg.TickInterval))
 			ticked = true
 		}
 		if err := d.stepRaft(ticked); err != nil {

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"metastore.io/metastore/server/sys/tick"
 )
 
 // RegisterRoutes registers the handlers of the peer protocol on the mux that serves the peer URLs.
@@ -155,13 +157,11 @@ func ignoreConnClosedError(err error) error {
 }
 
 func sendKeepalives(conn net.Conn, stop <-chan struct{}) {
-	tick := time.NewTicker(keepaliveInterval)
-	defer tick.Stop()
 	for {
 		select {
 		case <-stop:
 			return
-		case <-tick.C:
+		case <-tick.Next(keepaliveInterval):
 			if conn.SetWriteDeadline(time.Now().Add(writeTimeout)) != nil {
 				return
 			}

@@ -12,6 +12,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/sys/tick"
 )
 
 const (
@@ -320,7 +322,7 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 	// The wording is etcd's, because existing startup scripts wait for this log line.
 	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id",
 		fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.peerID))
-	keepalive := time.NewTicker(keepaliveInterval)
+	keepalive := time.NewTimer(tick.Until(keepaliveInterval))
 	defer keepalive.Stop()
 	var buf []byte
 	for {
@@ -331,6 +333,7 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 		case err := <-failed:
 			return err
 		case <-keepalive.C:
+			keepalive.Reset(tick.Until(keepaliveInterval))
 			buf = append(buf, 0, 0, 0, 0)
 			if took, ok := roundTripTime(conn); ok {
 				s.observer.ObserveRoundTripTime(took)

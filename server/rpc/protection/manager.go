@@ -10,6 +10,7 @@ import (
 
 	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/tick"
 )
 
 const (
@@ -56,13 +57,11 @@ func New(o Options) *Manager { return &Manager{opts: o, wake: make(chan struct{}
 
 // Run checks the quotas until ctx is canceled.
 func (m *Manager) Run(ctx context.Context) {
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
 	for ticks := 0; ; ticks++ {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick.Next(checkInterval):
 		case <-m.wake:
 			ticks = 0
 		}

@@ -12,6 +12,7 @@ import (
 
 	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/tick"
 )
 
 // These are variables so that tests can shorten them.
@@ -68,8 +69,6 @@ func (m *Manager) Run(ctx context.Context) {
 	var sessions sync.WaitGroup
 	defer sessions.Wait()
 	var running sync.Map
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	for {
 		leaderChanged := m.opts.LeaderChanged()
 		ids := map[state.KeyspaceID]bool{}
@@ -88,7 +87,7 @@ func (m *Manager) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-tick.Next(pollInterval):
 		case <-leaderChanged:
 		}
 	}

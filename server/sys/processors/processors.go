@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/sys/pace"
+	"metastore.io/metastore/server/sys/tick"
 )
 
 const (
@@ -51,8 +52,6 @@ func runGOMAXPROCSTuner(done <-chan struct{}) {
 	defer runtime.SetDefaultGOMAXPROCS()
 	var c gomaxprocsGovernor
 	m := newCPULoadMeter()
-	ticker := time.NewTicker(sampleInterval)
-	defer ticker.Stop()
 	for {
 		var stepped <-chan struct{}
 		if c.usingSingleCPU { // react to a long-running task without waiting for the ticker
@@ -63,7 +62,7 @@ func runGOMAXPROCSTuner(done <-chan struct{}) {
 			return
 		case <-stepped:
 			pace.SignalLongTask() // receiving cleared the long-task signal, so set it again for readSample to see
-		case <-ticker.C:
+		case <-tick.Next(sampleInterval):
 		}
 		if was := c.usingSingleCPU; c.observeSample(m.readSample()) != was {
 			setSingleCPU(c.usingSingleCPU)

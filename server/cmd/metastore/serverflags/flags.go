@@ -177,6 +177,9 @@ func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
 		c.WatchProgressInterval = config.Default().WatchProgressInterval
 	}
 	c.IsClusterTokenExplicit = fs.Changed("initial-cluster-token")
+	if !fs.Changed("adaptive-block-cache") {
+		c.AdaptiveBlockCache = !fs.Changed("rocksdb-block-cache-bytes")
+	}
 	hasMetaStoreFlag := false
 	fs.Visit(func(fl *pflag.Flag) { hasMetaStoreFlag = hasMetaStoreFlag || isMetaStoreFlag(fl) })
 	c.WritesEtcdDBPlaceholder = c.StandsInForEtcd || !hasMetaStoreFlag

@@ -477,3 +477,17 @@ func TestDefaultHost(t *testing.T) {
 		t.Errorf("advertised: %v, %v", c.AdvertisePeerURLs, err)
 	}
 }
+
+func TestOnlyTheDefaultBlockCacheIsAdaptive(t *testing.T) {
+	for args, want := range map[string]bool{
+		"":                                  true,
+		"--adaptive-block-cache=false":      false,
+		"--rocksdb-block-cache-bytes=128Mi": false,
+		"--rocksdb-block-cache-bytes=1Gi --adaptive-block-cache": true,
+	} {
+		c, err := build(t, append(strings.Fields(args), "--storage-engine=memory"), "")
+		if err != nil || c.AdaptiveBlockCache != want {
+			t.Errorf("%q: got %t, %v", args, c.AdaptiveBlockCache, err)
+		}
+	}
+}

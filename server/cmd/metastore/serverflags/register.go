@@ -268,6 +268,9 @@ func (f *Flags) registerLogFlags(fs *pflag.FlagSet) {
 func (f *Flags) registerRocksDBFlags(fs *pflag.FlagSet) {
 	o := &f.cfg.RocksDBOptions
 	fs.Int64Var(&o.BlockCacheBytes, "rocksdb-block-cache-bytes", o.BlockCacheBytes, "Size of the RocksDB block cache, in bytes.")
+	// Older servers reject an unknown config key that begins with "rocksdb", but ignore this one.
+	fs.BoolVar(&f.cfg.AdaptiveBlockCache, "adaptive-block-cache", false, "Use less than --rocksdb-block-cache-bytes while "+
+		"the store is small or rarely read (default true unless that flag is set).")
 	fs.Int64Var(&o.WriteBufferBytes, "rocksdb-write-buffer-bytes", o.WriteBufferBytes,
 		"Size of each RocksDB write buffer (memtable), in bytes.")
 	fs.IntVar(&o.MaxWriteBufferNumber, "rocksdb-max-write-buffer-number", o.MaxWriteBufferNumber,
