@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/version"
 	"sigs.k8s.io/yaml"
 
 	"metastore.io/metastore/api/v1alpha1"
@@ -48,6 +49,8 @@ type memberSettings struct {
 	InitialClusterState      string `json:"initial-cluster-state"`
 	InitialClusterToken      string `json:"initial-cluster-token,omitempty"`
 	ForceNewClusterOnce      string `json:"force-new-cluster-once,omitempty"`
+	// AdaptiveBlockCache is not worth a restart, so it is not one of the sharedSettings.
+	AdaptiveBlockCache bool `json:"adaptive-block-cache,omitempty"`
 	sharedSettings
 	tlsSettings
 }
@@ -129,9 +132,26 @@ func (b Builder) buildMemberSettings(m MemberConfig) memberSettings {
 		InitialClusterState:      state,
 		InitialClusterToken:      b.clusterToken,
 		ForceNewClusterOnce:      m.ForceNewClusterID,
+		AdaptiveBlockCache:       b.hasDerivedBlockCache() && b.membersIgnoreUnknownSettings(),
 		sharedSettings:           b.buildSharedSettings(),
 		tlsSettings:              b.buildTLSSettings(),
 	}
+}
+
+func (b Builder) hasDerivedBlockCache() bool {
+	r := b.cluster.Spec.RocksDB
+	isExplicit := r != nil && r.Profile == v1alpha1.RocksDBCustom && r.BlockCacheSize != nil
+	return b.tuning.RocksDB != nil && !isExplicit
+}
+
+// membersIgnoreUnknownSettings reports whether no member runs or will run 0.1, which supports only feature level 1.
+func (b Builder) membersIgnoreUnknownSettings() bool {
+	if b.cluster.Status.FeatureLevel > 1 {
+		return true
+	}
+	tag := ImageTag(b.memberImage)
+	_, err := version.ParseSemantic(tag)
+	return err == nil && !VersionPredatesKeyspaces(tag) && !VersionPredatesKeyspaces(b.cluster.Status.Version)
 }
 
 func (b Builder) buildSharedSettings() sharedSettings {

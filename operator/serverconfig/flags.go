@@ -42,7 +42,7 @@ var flagByName = indexByName(
 	owned("use spec.server.snapshotCount", "snapshot-count"),
 	owned("use spec.server.heartbeatIntervalMillis", "heartbeat-interval"),
 	owned("use spec.server.electionTimeoutMillis", "election-timeout"),
-	owned("use spec.rocksdb",
+	owned("use spec.rocksdb", "adaptive-block-cache",
 		"rocksdb-block-cache-bytes", "rocksdb-write-buffer-bytes", "rocksdb-max-write-buffer-number",
 		"rocksdb-max-background-jobs", "rocksdb-bloom-bits-per-key", "rocksdb-compression",
 		"rocksdb-max-open-files", "rocksdb-level0-file-num-compaction-trigger",

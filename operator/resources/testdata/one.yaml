@@ -101,6 +101,7 @@ status:
 apiVersion: v1
 data:
   one-0.yaml: |
+    adaptive-block-cache: true
     advertise-client-urls: http://one-0.one-peers.apps.svc:2379
     data-dir: /var/lib/metastore/data
     initial-advertise-peer-urls: http://one-0.one-peers.apps.svc:2380
