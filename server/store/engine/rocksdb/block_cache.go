@@ -21,7 +21,7 @@ const (
 	maxCacheShardBits = 6
 
 	// minAdaptedShardBytes holds the indexes and filters of a small store.
-	minAdaptedShardBytes = 1 << 20
+	minAdaptedShardBytes = 512 << 10
 	// A cache is busy for busyCacheIntervals after an interval in which busyCacheReadBytes were read. Each row counts as
 	// at least a block, which is what a miss decompresses. Below that rate, misses cost less than 1% of a CPU.
 	busyCacheReadBytes = 4 << 20
