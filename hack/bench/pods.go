@@ -102,6 +102,7 @@ func (p *podsRun) phases() []phase {
 		{"first compaction", compact, nil},
 		{"churn", churn, p.recordTotals},
 	}, optional("lists", []phase{
+		{"first scrub", p.awaitFirstScrub, nil},
 		{"list in pages of 500", func(ctx context.Context) error { return p.list(ctx, 500) }, p.record},
 		{largePagePhase, func(ctx context.Context) error { return p.page(ctx, 0, 10_000, 0) }, p.record},
 		{"RangeStream", p.stream, p.record},

@@ -181,3 +181,23 @@ func (p *podsRun) removeMember(ctx context.Context) error {
 	_, err := pb.NewClusterClient(p.conns[0]).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: p.learnerID})
 	return errors.Join(err, os.RemoveAll(added.dir))
 }
+
+// minPodsToMeetScrub is the size from which a run lasts until the members start their first scrub.
+const minPodsToMeetScrub = 20_000
+
+var scrubCompleted = regexp.MustCompile(`^metastore_scrub_last_completed_timestamp_seconds [1-9]`)
+
+// awaitFirstScrub keeps the CPU time of the daily scrub from being charged to whichever list it meets.
+func (p *podsRun) awaitFirstScrub(ctx context.Context) error {
+	if p.server.engine != "rocksdb" || p.Pods < minPodsToMeetScrub {
+		return nil
+	}
+	for _, m := range p.members {
+		for isDone := false; !isDone; time.Sleep(metricsPollInterval) {
+			if err := m.get(ctx, "/metrics", func(line string) { isDone = isDone || scrubCompleted.MatchString(line) }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
