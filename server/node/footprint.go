@@ -22,7 +22,9 @@ func (n *Node) runFootprintControl(ctx context.Context) {
 			idleIntervals = 0
 		}
 		rowBytes := totalRowBytes(n.groupSizes())
-		n.storage.WAL.Adapt(rowBytes, idleIntervals >= idleIntervalsBeforeShrinking)
+		if err := n.storage.WAL.Adapt(rowBytes, idleIntervals >= idleIntervalsBeforeShrinking); err != nil {
+			n.cfg.Logger.Warn("failed to delete a spare WAL segment; the next start deletes it", "error", err)
+		}
 		if n.cfg.AdaptiveBlockCache {
 			n.rocksDBBudget.AdaptBlockCache(rowBytes)
 		}

@@ -115,7 +115,7 @@ func (l *Log) beginAppend(sizeBytes int64) error {
 	// The last segment's file may be larger than the configured segment size. Use all of that file before
 	// creating a new one, because the volume may have no space for another file.
 	t := l.tailSegment()
-	if t.endOffset > segmentHeaderBytes && t.endOffset+sizeBytes > max(l.limits.segmentBytes.Load(), t.sizeBytes) {
+	if t.endOffset > segmentHeaderBytes && t.endOffset+sizeBytes > max(l.segmentBytes.Load(), t.sizeBytes) {
 		s, err := l.newSegment(t.seq+1, l.nextAppendNumber)
 		if err != nil {
 			return err
@@ -257,7 +257,7 @@ func (l *Log) commitAppend() error {
 	if l.mayReclaimSegments && len(l.segments) > 1 {
 		return l.reclaimSegments()
 	}
-	return l.removeExcessSpare()
+	return nil
 }
 
 func (l *Log) writeAndSync(s *segment, b []byte) error {

@@ -69,7 +69,8 @@ type Log struct {
 	opts         Options
 	checksumSalt uint32
 	sizeBytes    atomic.Int64
-	limits       spaceLimits
+	segmentBytes atomic.Int64 // the size at which a new segment is started; see Adapt
+	spares       sparePool
 
 	mu         sync.Mutex // guards the next three fields; never held across I/O
 	groupsByID map[GroupID]*Group
@@ -83,10 +84,9 @@ type Log struct {
 	// The fields below are owned by the goroutine that runs Open, append or Close.
 
 	segments           []*segment // the segments in use, in order; the last one is written to
-	spares             []spareFile
-	nextAppendNumber   uint64 // sequence number of the next append; the numbering continues across segments
-	endsWithSyncMark   bool   // true if everything is on disk, and the WAL ends with a synced marker record that says so
-	mayReclaimSegments bool   // true if compactions or resets may have made old segments unnecessary
+	nextAppendNumber   uint64     // sequence number of the next append; the numbering continues across segments
+	endsWithSyncMark   bool       // true if everything is on disk, and the WAL ends with a synced marker record that says so
+	mayReclaimSegments bool       // true if compactions or resets may have made old segments unnecessary
 	encodeBuf          []byte
 	recordsToWrite     []record
 }

@@ -217,7 +217,7 @@ func TestOversizedAppend(t *testing.T) {
 	must(t, l.Compact(1, 3))
 	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
 	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(5, 1, 1, 100)}}))
-	for _, file := range l.spares {
+	for _, file := range l.spares.files {
 		spare := file.path
 		f, err := d.Open(spare)
 		must(t, err)

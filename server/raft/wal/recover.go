@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"strings"
 )
@@ -19,7 +18,7 @@ func Open(o Options) (*Log, error) {
 		return nil, err
 	}
 	l := &Log{opts: o, groupsByID: map[GroupID]*Group{}, nextAppendNumber: 1}
-	l.Adapt(math.MaxInt64, false)
+	l.segmentBytes.Store(o.SegmentSizeBytes)
 	if err := l.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open raft log: %w", err), l.closeFiles())
 	}

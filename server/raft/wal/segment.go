@@ -100,12 +100,12 @@ func (l *Log) initSegmentFile(s *segment, firstAppend uint64) error {
 // openSpareFile sets s.file to a reclaimed segment file if there is one, and otherwise to a new file with a
 // temporary "spare-" name. It returns the file's path.
 func (l *Log) openSpareFile(s *segment) (name string, err error) {
-	if len(l.spares) == 0 {
+	name, hasSpare := l.spares.take()
+	if !hasSpare {
 		name = l.filePath(spareFileName(s.seq))
 		s.file, err = l.opts.FS.Create(name)
 		return name, err
 	}
-	name = l.takeSpare().path
 	if s.file, err = l.opts.FS.Open(name); err != nil {
 		return name, err
 	}
@@ -120,7 +120,7 @@ func (l *Log) growSegment(s *segment, end int64) error {
 	if end <= s.sizeBytes {
 		return nil
 	}
-	target := max(end, min(l.roundUpToPage(end+preallocateStepBytes), l.limits.segmentBytes.Load()))
+	target := max(end, min(l.roundUpToPage(end+preallocateStepBytes), l.segmentBytes.Load()))
 	for s.sizeBytes < target {
 		n := min(target-s.sizeBytes, zeroBufferBytes)
 		if _, err := s.file.WriteAt(zeroBuffer[:n], s.sizeBytes); err != nil {

@@ -2,7 +2,7 @@ package wal
 
 import (
 	"math/bits"
-	"sync/atomic"
+	"sync"
 )
 
 const (
@@ -14,28 +14,27 @@ const (
 	maxSpareSegments = 2
 )
 
-// spaceLimits is written by Adapt, and read by the goroutine that runs Append.
-type spaceLimits struct {
-	segmentBytes, spareBytes atomic.Int64
-}
-
 // spareFile is a reclaimed segment that is kept for reuse.
 type spareFile struct {
 	path      string
 	sizeBytes int64
 }
 
-// Adapt lowers the segment size for a member with little data. While the member is idle, it also lowers the space that
-// is kept for reuse. It is safe for concurrent use, and takes effect with the following appends.
-func (l *Log) Adapt(dataBytes int64, isIdle bool) {
+// Adapt lowers the segment size for a member with little data. If the member is idle, it also deletes the spares that
+// only a burst needs. Appends do not wait for that, and an error does not affect them.
+func (l *Log) Adapt(dataBytes int64, isIdle bool) error {
 	// Powers of two keep the files reusable while the data's size drifts.
 	wanted := max(dataBytes/dataBytesPerSegmentByte, minAdaptedSegmentBytes)
 	segmentBytes := min(1<<(bits.Len64(uint64(wanted))-1), l.opts.SegmentSizeBytes)
-	l.limits.segmentBytes.Store(segmentBytes)
-	if !isIdle {
-		segmentBytes = l.opts.SegmentSizeBytes
+	l.segmentBytes.Store(segmentBytes)
+	if !isIdle || l.spares.sizeBytes() <= maxSpareSegments*segmentBytes {
+		return nil
 	}
-	l.limits.spareBytes.Store(maxSpareSegments * segmentBytes)
+	// One file per call, because freeing many blocks at once can delay fsyncs.
+	if path, ok := l.spares.take(); ok {
+		return l.opts.FS.Remove(path)
+	}
+	return nil
 }
 
 // recycleSegment keeps the file of an unneeded segment for reuse, or deletes it if it is oversized or enough
@@ -44,7 +43,7 @@ func (l *Log) recycleSegment(s *segment) error {
 	if err := s.file.Close(); err != nil {
 		return err
 	}
-	if l.spareBytes()+s.sizeBytes > maxSpareSegments*l.opts.SegmentSizeBytes || s.sizeBytes > l.opts.SegmentSizeBytes {
+	if l.spares.sizeBytes()+s.sizeBytes > maxSpareSegments*l.opts.SegmentSizeBytes || s.sizeBytes > l.opts.SegmentSizeBytes {
 		if err := l.opts.FS.Remove(s.path); err != nil {
 			return err
 		}
@@ -54,27 +53,39 @@ func (l *Log) recycleSegment(s *segment) error {
 	if err := l.opts.FS.Rename(s.path, spare.path); err != nil {
 		return err
 	}
-	l.spares = append(l.spares, spare)
+	l.spares.add(spare)
 	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 
-// removeExcessSpare deletes at most one file, because an append waits for that. The removal need not be durable.
-func (l *Log) removeExcessSpare() error {
-	if l.spareBytes() <= l.limits.spareBytes.Load() {
-		return nil
+// sparePool is safe for concurrent use.
+type sparePool struct {
+	mu    sync.Mutex
+	files []spareFile
+}
+
+func (p *sparePool) add(f spareFile) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.files = append(p.files, f)
+}
+
+// take passes the oldest file to the caller.
+func (p *sparePool) take() (path string, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.files) == 0 {
+		return "", false
 	}
-	return l.opts.FS.Remove(l.takeSpare().path)
+	path = p.files[0].path
+	p.files = p.files[1:]
+	return path, true
 }
 
-func (l *Log) takeSpare() spareFile {
-	oldest := l.spares[0]
-	l.spares = l.spares[1:]
-	return oldest
-}
-
-func (l *Log) spareBytes() (total int64) {
-	for _, s := range l.spares {
-		total += s.sizeBytes
+func (p *sparePool) sizeBytes() (total int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, f := range p.files {
+		total += f.sizeBytes
 	}
 	return total
 }

@@ -16,19 +16,21 @@ func TestSpaceFollowsTheDataAndTheLoad(t *testing.T) {
 			must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(last, 1, 1, sizeBytes)}}))
 		}
 	}
-	l.Adapt(30<<20, false)
+	must(t, l.Adapt(30<<20, false))
 	write(40, 1<<20)
 	must(t, l.Compact(1, last))
-	write(5, 10)
-	if l.SizeBytes() > minAdaptedSegmentBytes || len(l.spares) != 5 {
-		t.Fatalf("a busy log has %d live bytes and the spares %v", l.SizeBytes(), l.spares)
+	write(1, 10)
+	must(t, l.Adapt(30<<20, false))
+	if l.SizeBytes() > minAdaptedSegmentBytes || len(l.spares.files) != 5 {
+		t.Fatalf("a busy log has %d live bytes and the spares %v", l.SizeBytes(), l.spares.files)
 	}
-	l.Adapt(30<<20, true)
-	write(5, 10)
+	for range 5 {
+		must(t, l.Adapt(30<<20, true))
+	}
 	if names, err := l.opts.FS.List(l.opts.Dir); err != nil || len(names) != 1+maxSpareSegments {
 		t.Errorf("an idle log has the files %v, %v", names, err)
 	}
-	l.Adapt(1<<30, true)
+	must(t, l.Adapt(1<<30, true))
 	write(20, 1<<20)
 	if l.SegmentCount() != 1 {
 		t.Errorf("the log of a large store has %d segments for %d bytes", l.SegmentCount(), l.SizeBytes())
