@@ -20,7 +20,8 @@ const (
 	// maxCacheShardBits is RocksDB's own limit on the default number of shards, as a power of two.
 	maxCacheShardBits = 6
 
-	// minAdaptedShardBytes holds the indexes and filters of a small store.
+	// A shard shrinks no further than to minAdaptedShardBytes, or indexesPerShard times the largest index and filter.
+	indexesPerShard      = 3
 	minAdaptedShardBytes = 512 << 10
 	// A cache is busy for busyCacheIntervals after an interval in which busyCacheReadBytes were read. Each row counts as
 	// at least a block, which is what a miss decompresses. Below that rate, misses cost less than 1% of a CPU.
@@ -36,7 +37,7 @@ const (
 // not atomic.
 type blockCache struct {
 	*grocksdb.Cache
-	minBytes, maxBytes int64
+	shardCount, maxBytes int64
 	// readBytes is what was read since the last call to adapt.
 	readBytes      atomic.Int64
 	quietIntervals int
@@ -49,9 +50,9 @@ func newBlockCache(sizeBytes int64) *blockCache {
 	shardBits := min(bits.Len64(uint64(sizeBytes/minCacheShardBytes/2)), maxCacheShardBits)
 	o.SetNumShardBits(shardBits)
 	return &blockCache{
-		Cache:    grocksdb.NewLRUCacheWithOptions(o),
-		minBytes: minAdaptedShardBytes << shardBits,
-		maxBytes: sizeBytes,
+		Cache:      grocksdb.NewLRUCacheWithOptions(o),
+		shardCount: 1 << shardBits,
+		maxBytes:   sizeBytes,
 	}
 }
 
@@ -60,8 +61,12 @@ func newBlockCache(sizeBytes int64) *blockCache {
 func (b *SharedBudget) AdaptBlockCache(rowBytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	var maxIndexBytes int64
+	for e := range b.openerByEngine {
+		maxIndexBytes = max(maxIndexBytes, e.maxIndexBytes.Load())
+	}
 	if b.engineCount > 0 {
-		b.blockCache.adapt(rowBytes)
+		b.blockCache.adapt(rowBytes, maxIndexBytes)
 	}
 }
 
@@ -73,7 +78,7 @@ func (c *blockCache) recordRead(rows [][]byte) {
 	c.readBytes.Add(int64(total))
 }
 
-func (c *blockCache) adapt(rowBytes int64) {
+func (c *blockCache) adapt(rowBytes, maxIndexBytes int64) {
 	c.quietIntervals++
 	if c.readBytes.Swap(0) >= busyCacheReadBytes {
 		c.quietIntervals = 0
@@ -83,7 +88,8 @@ func (c *blockCache) adapt(rowBytes int64) {
 	if isBusy {
 		wanted = rowBytes * busyCacheFactor
 	}
-	c.SetCapacity(uint64(min(max(wanted, c.minBytes), c.maxBytes)))
+	minBytes := c.shardCount * max(minAdaptedShardBytes, indexesPerShard*maxIndexBytes)
+	c.SetCapacity(uint64(min(max(wanted, minBytes), c.maxBytes)))
 	// glibc keeps the memory of evicted blocks, flushed memtables and finished compactions.
 	if !isBusy && c.quietIntervals%busyCacheIntervals == 0 {
 		C.ms_release_free_memory()

@@ -31,6 +31,8 @@ type rocksEngine struct {
 	// batchEncoder needs no lock, because only Apply uses it and Apply has one caller at a time.
 	batchEncoder writeBatchEncoder
 	sizeCache    sizeCache
+	// maxIndexBytes is the largest index and filter of an SST file, as of the last measurement for Size.
+	maxIndexBytes atomic.Int64
 
 	mu sync.Mutex
 	// openSnapshots holds the snapshots that callers have not closed yet, so that Close can release them. It

@@ -109,3 +109,22 @@ func TestBlockCacheFollowsTheDataAndTheReads(t *testing.T) {
 		t.Errorf("the cache of a large store has %d bytes", got)
 	}
 }
+
+func TestQuietBlockCacheHoldsTheLargestFilter(t *testing.T) {
+	t.Parallel()
+	const rows = 500_000
+	e, _ := openWithSmallTables(t, Opener{}, 0, 0)
+	b := engine.NewBatch()
+	for i := range rows {
+		b.Put(engine.RevisionsSpace, fmt.Appendf(nil, "%04d", i), []byte{0})
+	}
+	if err := errors.Join(e.Apply(b), e.Defragment(0)); err != nil {
+		t.Fatal(err)
+	}
+	e.Size(0)
+	e.budget.AdaptBlockCache(0)
+	readRows(t, e, 10)
+	if used := e.budget.blockCache.GetUsage(); used < uint64(rows*DefaultOptions().BloomBitsPerKey/8) {
+		t.Errorf("the cache has %d bytes, so each read loads the filter again", used)
+	}
+}

@@ -407,7 +407,7 @@ ms_table_size* ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf,
   for (const auto& table : tables) {
     const rocksdb::TableProperties& p = *table.second;
     sizes[(*count)++] = {p.raw_key_size - std::min(p.raw_key_size, kSequenceBytes * p.num_entries) + p.raw_value_size,
-                         p.data_size + p.index_size + p.filter_size};
+                         p.data_size + p.index_size + p.filter_size, p.index_size + p.filter_size};
   }
   return sizes;
 }

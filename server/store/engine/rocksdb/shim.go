@@ -152,16 +152,18 @@ func (h *nativeDB) volumeFreeBytes() int64 {
 	return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64))
 }
 
-// tableSizes returns the sizes of a column family's SST files, or none if they cannot be read.
-func (h *nativeDB) tableSizes(s engine.Space) []tableSize {
+// tableSizes returns the sizes of a column family's SST files, or none if they cannot be read. maxIndexBytes is the
+// largest size of one file's index and filter.
+func (h *nativeDB) tableSizes(s engine.Space) (sizes []tableSize, maxIndexBytes int64) {
 	var count C.size_t
 	array := C.ms_table_sizes(h.db, h.columnFamilies[s], &count)
 	defer C.free(unsafe.Pointer(array))
-	sizes := make([]tableSize, count)
+	sizes = make([]tableSize, count)
 	for i, t := range unsafe.Slice(array, count) {
 		sizes[i] = tableSize{rawBytes: int64(t.raw), storedBytes: int64(t.stored)}
+		maxIndexBytes = max(maxIndexBytes, int64(t.index))
 	}
-	return sizes
+	return sizes, maxIndexBytes
 }
 
 func (h *nativeDB) newSnapshot() nativeSnapshot       { return nativeSnapshot(C.ms_snapshot(h.db)) }

@@ -72,6 +72,7 @@ uint64_t ms_free_space(rocksdb_t* db);
 // ms_table_size holds the raw size of the keys and values in an SST file, and the size that they occupy there.
 typedef struct {
   uint64_t raw, stored;
+  uint64_t index;  // the part of stored that is the index and the filter
 } ms_table_size;
 
 // ms_table_sizes returns the sizes of a column family's *count SST files, in an array that the caller frees.

@@ -132,7 +132,9 @@ func (e *rocksEngine) measureSizeStats(last sizeStats) sizeStats {
 		m.revisionMemtableBytes = memory
 		version := property("current-super-version-number") // changes with the set of files
 		if version != m.compressionVersion && m.compressionAge*maxTablesPerMeasurement >= int64(len(m.compression)) {
-			m.compression = newCompressionEstimate(e.native.tableSizes(engine.RevisionsSpace))
+			tables, maxIndexBytes := e.native.tableSizes(engine.RevisionsSpace)
+			e.maxIndexBytes.Store(maxIndexBytes)
+			m.compression = newCompressionEstimate(tables)
 			m.compressionVersion = version
 			m.compressionAge = 0
 		}
