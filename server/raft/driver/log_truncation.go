@@ -169,17 +169,18 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 	return keepFrom - 1
 }
 
-// minIdleCatchUpBytes holds the default 5,000 catch-up entries of a lightly loaded Kubernetes cluster.
-const minIdleCatchUpBytes = 16 << 20
+// idleCatchUpBytesPerEntry is above the mean size of an entry in a lightly loaded Kubernetes cluster.
+const idleCatchUpBytesPerEntry = 3200
 
 // maxCatchUpBytes limits the entries that are retained for slow followers. After a burst, it is no use to retain more
-// than a snapshot would send.
+// than a snapshot would send, unless SnapshotCatchUpEntries asks for it.
 func (d *Driver) maxCatchUpBytes() int64 {
 	limit := d.logRetention.Limits.MaxCatchUpBytes
-	if limit <= minIdleCatchUpBytes || !d.IsIdle() {
+	minBytes := int64(min(d.cfg.SnapshotCatchUpEntries, uint64(limit))) * idleCatchUpBytesPerEntry
+	if limit <= minBytes || !d.IsIdle() {
 		return limit
 	}
-	return min(limit, max(d.stateMachine.Load().Size().UsedBytes, minIdleCatchUpBytes))
+	return min(limit, max(d.stateMachine.Load().Size().UsedBytes, minBytes))
 }
 
 // IsIdle reports whether the group has recently applied little; see retention.IdleThresholdBytes.
