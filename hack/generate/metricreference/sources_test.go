@@ -243,7 +243,11 @@ func vectorKind(r *prometheus.Registry, d *prometheus.Desc) string {
 	if !errors.As(r.Register(descriptorOnly{d}), &duplicate) {
 		return ""
 	}
-	switch duplicate.ExistingCollector.(type) {
+	c := duplicate.ExistingCollector
+	if wrapper, ok := c.(interface{ Unwrap() prometheus.Collector }); ok {
+		c = wrapper.Unwrap()
+	}
+	switch c.(type) {
 	case *prometheus.CounterVec:
 		return "counter"
 	case *prometheus.GaugeVec:

@@ -45,7 +45,7 @@ func New() *Metrics {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	for _, part := range [][]prometheus.Collector{
-		log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), {peers},
+		log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(),
 		newFileDescriptorMetrics(), newAlwaysZeroEtcdMetrics(),
 	} {
 		r.MustRegister(part...)

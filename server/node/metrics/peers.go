@@ -107,31 +107,34 @@ func (m *peerMetrics) vectors() []metricVec {
 	return slices.Concat(own, m.snapshotSends.vectors(), m.snapshotReceives.vectors())
 }
 
-// Describe implements prometheus.Collector.
-func (m *peerMetrics) Describe(ch chan<- *prometheus.Desc) {
+func (m *peerMetrics) collectors() (all []prometheus.Collector) {
 	for _, v := range m.vectors() {
-		v.Describe(ch)
+		all = append(all, currentPeersVec{v, m})
 	}
+	return all
 }
 
-// Collect omits removed members. Deleting their series only at the removal would miss the events of the connections
-// that close afterwards.
-func (m *peerMetrics) Collect(ch chan<- prometheus.Metric) {
-	var obsolete []prometheus.Labels
-	for id, label := range m.labelByPeer.Range {
-		if m.isRemoved(id.(uint64)) {
+// currentPeersVec omits removed members. Deleting their series only at the removal would miss the events of the
+// connections that close afterwards.
+type currentPeersVec struct {
+	metricVec
+	peers *peerMetrics
+}
+
+// Collect implements prometheus.Collector.
+func (v currentPeersVec) Collect(ch chan<- prometheus.Metric) {
+	for id, label := range v.peers.labelByPeer.Range {
+		if v.peers.isRemoved(id.(uint64)) {
 			for _, name := range []string{"Remote", "To", "From"} {
-				obsolete = append(obsolete, prometheus.Labels{name: label.(string)})
+				v.DeletePartialMatch(prometheus.Labels{name: label.(string)})
 			}
 		}
 	}
-	for _, v := range m.vectors() {
-		for _, labels := range obsolete {
-			v.DeletePartialMatch(labels)
-		}
-		v.Collect(ch)
-	}
+	v.metricVec.Collect(ch)
 }
+
+// Unwrap returns the vector, whose type the reference of metrics shows.
+func (v currentPeersVec) Unwrap() prometheus.Collector { return v.metricVec }
 
 // ForPeer returns the observer for one peer. It resolves the label values of the per-message metrics once,
 // for speed. The other metrics are resolved on each update, because resolving one here would export a zero
