@@ -156,7 +156,7 @@ func (f *Flags) registerRaftFlags(fs *pflag.FlagSet) {
 	fs.Uint64Var(&c.SnapshotCount, "snapshot-count", c.SnapshotCount, "Number of log entries after which the storage engine is "+
 		"flushed and the Raft log is truncated.")
 	fs.Uint64Var(&c.SnapshotCatchUpEntries, "snapshot-catchup-entries", c.SnapshotCatchUpEntries,
-		"Number of log entries retained for slow followers to catch up.")
+		"Number of log entries retained for slow followers to catch up, within at most 64 MiB.")
 }
 
 func (f *Flags) registerLimitFlags(fs *pflag.FlagSet) {
@@ -272,7 +272,7 @@ func (f *Flags) registerRocksDBFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&f.cfg.AdaptiveBlockCache, "adaptive-block-cache", false, "Use less than --rocksdb-block-cache-bytes while "+
 		"the store is small or rarely read (default true unless that flag is set).")
 	fs.Int64Var(&o.WriteBufferBytes, "rocksdb-write-buffer-bytes", o.WriteBufferBytes,
-		"Size of each RocksDB write buffer (memtable), in bytes.")
+		"Size of each RocksDB write buffer (memtable), in bytes. --quota-protection limits it to 1/64 of the quota.")
 	fs.IntVar(&o.MaxWriteBufferNumber, "rocksdb-max-write-buffer-number", o.MaxWriteBufferNumber,
 		"Maximum number of write buffers per column family.")
 	fs.IntVar(&o.MaxBackgroundJobs, "rocksdb-max-background-jobs", o.MaxBackgroundJobs,
