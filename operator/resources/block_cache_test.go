@@ -13,21 +13,18 @@ func TestDerivedBlockCacheIsAdaptiveWithoutARestart(t *testing.T) {
 	hashes := map[string]bool{}
 	for _, c := range []struct {
 		name, tag, running string
-		featureLevel       int32
 		rocksDB            *v1alpha1.RocksDBSpec
 		want               bool
 	}{
 		{name: "a new cluster", tag: "0.4.0", want: true},
 		{name: "an explicit size", tag: "0.4.0", rocksDB: explicit},
-		{name: "an upgrade from 0.1", tag: "0.4.0", running: "0.1.0", featureLevel: 1},
-		{name: "a rollback to 0.1", tag: "0.1.0", running: "0.4.0", featureLevel: 1},
+		{name: "an upgrade from 0.1", tag: "0.4.0", running: "0.1.0"},
+		{name: "a rollback to 0.1", tag: "0.1.0", running: "0.4.0"},
 		{name: "an unknown version", tag: "stable"},
-		{name: "an unknown version that cannot be 0.1", tag: "stable", featureLevel: 12, want: true},
 	} {
 		cluster := &v1alpha1.MetaStoreCluster{}
 		cluster.Spec.RocksDB = c.rocksDB
 		cluster.Status.Version = c.running
-		cluster.Status.FeatureLevel = c.featureLevel
 		b := NewBuilder(cluster, "server:"+c.tag, v1alpha1.EffectiveTuning{RocksDB: &v1alpha1.EffectiveRocksDB{}})
 		if got := b.buildMemberSettings(MemberConfig{}).AdaptiveBlockCache; got != c.want {
 			t.Errorf("%s: got %t", c.name, got)

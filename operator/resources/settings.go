@@ -144,11 +144,8 @@ func (b Builder) hasDerivedBlockCache() bool {
 	return b.tuning.RocksDB != nil && !isExplicit
 }
 
-// membersIgnoreUnknownSettings reports whether no member runs or will run 0.1, which supports only feature level 1.
+// membersIgnoreUnknownSettings reports whether it is certain that no member runs or will run 0.1.
 func (b Builder) membersIgnoreUnknownSettings() bool {
-	if b.cluster.Status.FeatureLevel > 1 {
-		return true
-	}
 	tag := ImageTag(b.memberImage)
 	_, err := version.ParseSemantic(tag)
 	return err == nil && !VersionPredatesKeyspaces(tag) && !VersionPredatesKeyspaces(b.cluster.Status.Version)
