@@ -17,6 +17,7 @@ func TestHeapUsesHugePages(t *testing.T) {
 	if err != nil || strings.Contains(string(choice), "[never]") {
 		t.Skipf("this system gives no huge pages: %s%v", choice, err)
 	}
+	allowHugePages(true) // the pacer of another test may have disallowed them
 	before := memory(t)
 	enableHugePages(hugePageRegionBytes, 0, 0)
 	if now := memory(t); now["Rss"] > before["Rss"]+16<<10 {

@@ -115,3 +115,12 @@ func newProfile(w *world) profile {
 	p.chooseTrial(w)
 	return p
 }
+
+// pageBytes disables the WAL's padding in some runs, as in older releases. Padding erases the stale records that
+// directly follow the log's end.
+func (p profile) pageBytes() int64 {
+	if p.segmentBytes <= 8<<10 {
+		return 1
+	}
+	return 512
+}

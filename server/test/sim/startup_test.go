@@ -89,7 +89,7 @@ func (r *process) openLog() (err error) {
 	w := r.w
 	r.forgeWALChecksums()
 	r.log, err = wal.Open(wal.Options{
-		FS: r.fs, Dir: logDir, PageBytes: 512, SegmentSizeBytes: w.p.segmentBytes, EntryCacheBytes: w.p.cacheBytes,
+		FS: r.fs, Dir: logDir, PageBytes: w.p.pageBytes(), SegmentSizeBytes: w.p.segmentBytes, EntryCacheBytes: w.p.cacheBytes,
 		SaltSource: saltReader{w},
 	})
 	if err != nil {
