@@ -27,7 +27,10 @@ func newDisk(t testing.TB, seed uint64) *memdisk.FS {
 }
 
 func testOptions(d disk.FS) Options {
-	return Options{FS: d, Dir: testDir, PageBytes: 512, SegmentSizeBytes: 4096, EntryCacheBytes: 1024, SaltSource: bytes.NewReader([]byte{1, 2, 3, 4})}
+	return Options{
+		FS: d, Dir: testDir, PageBytes: 512, SegmentSizeBytes: 4096, EntryCacheBytes: 1024,
+		SaltSource: bytes.NewReader([]byte{1, 2, 3, 4}),
+	}
 }
 
 func mustOpen(t testing.TB, o Options) *Log {
