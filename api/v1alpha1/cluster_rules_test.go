@@ -336,9 +336,11 @@ var updates = []updateCase{
 	{"engine no longer named", lines("engine: Memory"), lines("engine: -"), lines("engine is Memory and cannot be changed to RocksDB")},
 	{"grow the volume", nil, lines("storage.size: 2Gi"), nil},
 	{"the same volume, written otherwise", nil, lines("storage.size: 1024Mi"), nil},
+	{"lower the size", nil, lines("storage.size: 1023Mi"), nil},
+	{"shrink the volume", nil, lines("storage.size: 1023Mi", "storage.allowShrink: true"), nil},
 	{
-		"shrink the volume", nil, lines("storage.size: 1023Mi"),
-		lines("spec.storage.size", "storage.size is 1Gi and cannot shrink to 1023Mi"),
+		"shrink a volume that grows", lines("storage.autoGrow: {maxSize: 2Gi}"), lines("storage.allowShrink: true"),
+		lines("spec.storage.allowShrink", "remove autoGrow"),
 	},
 	{"set a class", nil, lines("storage.storageClassName: fast"), nil},
 	{"change the class", lines("storage.storageClassName: slow"), lines("storage.storageClassName: fast"), nil},

@@ -227,11 +227,12 @@ type MetaStoreClusterSpec struct {
 
 // StorageSpec describes the volume of each member.
 //
-// +kubebuilder:validation:XValidation:rule="quantity(string(self.size)).compareTo(quantity(string(oldSelf.size))) >= 0",messageExpression="'storage.size is %s and cannot shrink to %s; it can only be increased'.format([oldSelf.size, self.size])",fieldPath=".size"
 // +kubebuilder:validation:XValidation:rule="has(self.storageClassName) || !has(oldSelf.storageClassName)",messageExpression="'storage.storageClassName is %s and cannot be unset; specify the class to migrate to'.format([has(oldSelf.storageClassName) ? oldSelf.storageClassName : 'unset'])",fieldPath=".storageClassName"
 // +kubebuilder:validation:XValidation:rule="!has(self.autoGrow) || quantity(string(self.autoGrow.maxSize)).compareTo(quantity(string(self.size))) >= 0",messageExpression="'storage.autoGrow.maxSize is %s; must be at least storage.size, which is %s'.format([self.autoGrow.maxSize, self.size])",fieldPath=".autoGrow"
+// +kubebuilder:validation:XValidation:rule="!has(self.allowShrink) || !self.allowShrink || !has(self.autoGrow)",message="storage.allowShrink and storage.autoGrow are both set; remove autoGrow until the volumes have been shrunk",fieldPath=".allowShrink"
 type StorageSpec struct {
-	// Size of each volume. It can be increased if the storage class allows expansion, but not decreased.
+	// Size of each volume. It can be increased if the storage class allows expansion. Lowering it reverts an
+	// increase that the volumes did not get. Otherwise they keep their size, unless allowShrink is set.
 	//
 	// +kubebuilder:validation:XValidation:rule="quantity(string(self)).compareTo(quantity('256Mi')) >= 0",messageExpression="'storage.size is %s; must be at least 256Mi'.format([self])"
 	Size resource.Quantity `json:"size"`
@@ -243,6 +244,12 @@ type StorageSpec struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	StorageClassName *string `json:"storageClassName,omitempty"`
+
+	// AllowShrink replaces volumes that are larger than size, one member at a time, which requires at least three.
+	// The data must fit in 75% of the quota that the smaller volumes allow.
+	//
+	// +optional
+	AllowShrink bool `json:"allowShrink,omitempty"`
 
 	// AutoGrow expands full volumes beyond size automatically. Disabled if unset.
 	//

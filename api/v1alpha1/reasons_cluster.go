@@ -14,7 +14,7 @@ const (
 	// ReasonHibernated means that spec.hibernated is set. The pods are stopped and the volumes are retained.
 	ReasonHibernated = "Hibernated"
 	// ReasonActionRefused means that the API server rejected a step as invalid or forbidden. Fix the spec,
-	// quota, admission policy or RBAC rule that the message names.
+	// quota, admission policy or RBAC rule that the message names. Steps that do not depend on it continue.
 	ReasonActionRefused = "ActionRefused"
 	// ReasonObjectNameConflict means that an object that the cluster needs exists, but has another owner.
 	// Rename that object or the cluster.
@@ -116,7 +116,7 @@ const (
 	// ReasonLearnerCaughtUp means that the operator is promoting a learner to a voter.
 	ReasonLearnerCaughtUp = "CaughtUp"
 	// ReasonLearnerNotNeeded means that the operator is removing a learner that spec.replicas does not
-	// require.
+	// require, or that cannot get a pod and delays a repair.
 	ReasonLearnerNotNeeded = "NotWanted"
 	// ReasonMemberRemoved means that the operator is deleting the pod and PVC of a removed member, or adding
 	// its replacement.
@@ -160,10 +160,16 @@ const (
 const (
 	// ReasonVolumeTooSmall means that the operator is expanding a PVC to the desired size.
 	ReasonVolumeTooSmall = "VolumeTooSmall"
+	// ReasonVolumeTooLarge means that spec.storage.size was lowered, and the operator is replacing a volume with a
+	// smaller one or canceling its failed expansion.
+	ReasonVolumeTooLarge = "VolumeTooLarge"
+	// ReasonDataDoesNotFit means that the volumes are not shrunk, because the data is too large for
+	// spec.storage.size. Delete keys and compact, or raise the size.
+	ReasonDataDoesNotFit = "DataDoesNotFit"
 	// ReasonVolumeExpanding means that the operator is waiting for a volume to be expanded.
 	ReasonVolumeExpanding = "VolumeGrows"
 	// ReasonVolumeCannotGrow means that the StorageClass does not allow expansion. Set allowVolumeExpansion
-	// on it if its driver supports that, or change spec.storage.storageClassName.
+	// on it if its driver supports that, change spec.storage.storageClassName, or set the size back.
 	ReasonVolumeCannotGrow = "VolumeCannotGrow"
 	// ReasonVolumeExpansionTimedOut means that an offline expansion did not finish in 15 minutes. Check the
 	// PVC's events.

@@ -187,6 +187,9 @@ const (
 	// ReasonQuotaLowered means that the spec is valid, but the effective quota is lower than it requests. The
 	// volume is too small: increase spec.storage.size.
 	ReasonQuotaLowered = "QuotaLowered"
+	// ReasonVolumeSizeKept means that the spec is valid, but the volumes are larger than spec.storage.size. Set
+	// spec.storage.allowShrink to replace them.
+	ReasonVolumeSizeKept = "VolumeSizeKept"
 	// ReasonConfigInvalid means that the spec cannot be satisfied. Correct the field that the message names.
 	ReasonConfigInvalid = "ConfigInvalid"
 	// ReasonServerConfigRejected means that the operator or the server rejects spec.server.config. Members keep

@@ -32,7 +32,7 @@ func (s *cliSession) newGrowCommand() *cobra.Command {
 		})
 	fs := cmd.Flags()
 	fs.Var(&o.quota, "quota", "New quota, such as 4Gi. For a cluster, this triggers a rolling restart.")
-	fs.Var(&o.volumeSize, "size", "New size of each member's volume. Volumes cannot be shrunk later.")
+	fs.Var(&o.volumeSize, "size", "New size of each member's volume.")
 	fs.Var(&o.memoryLimit, "memory", "New memory limit of each member. This triggers a rolling restart.")
 	fs.StringVar(&o.keyspaceName, "keyspace", "", "Change the quota of this MetaStoreKeyspace.")
 	o.addToFlagSet(fs)

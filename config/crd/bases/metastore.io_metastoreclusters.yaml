@@ -2709,6 +2709,11 @@ spec:
                 description: Storage configures each member's volume. Both engines
                   require one.
                 properties:
+                  allowShrink:
+                    description: |-
+                      AllowShrink replaces volumes that are larger than size, one member at a time, which requires at least three.
+                      The data must fit in 75% of the quota that the smaller volumes allow.
+                    type: boolean
                   autoGrow:
                     description: AutoGrow expands full volumes beyond size automatically.
                       Disabled if unset.
@@ -2730,8 +2735,9 @@ spec:
                     anyOf:
                     - type: integer
                     - type: string
-                    description: Size of each volume. It can be increased if the storage
-                      class allows expansion, but not decreased.
+                    description: |-
+                      Size of each volume. It can be increased if the storage class allows expansion. Lowering it reverts an
+                      increase that the volumes did not get. Otherwise they keep their size, unless allowShrink is set.
                     pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -2749,11 +2755,6 @@ spec:
                 - size
                 type: object
                 x-kubernetes-validations:
-                - fieldPath: .size
-                  messageExpression: '''storage.size is %s and cannot shrink to %s;
-                    it can only be increased''.format([oldSelf.size, self.size])'
-                  rule: quantity(string(self.size)).compareTo(quantity(string(oldSelf.size)))
-                    >= 0
                 - fieldPath: .storageClassName
                   messageExpression: '''storage.storageClassName is %s and cannot
                     be unset; specify the class to migrate to''.format([has(oldSelf.storageClassName)
@@ -2765,6 +2766,10 @@ spec:
                     self.size])'
                   rule: '!has(self.autoGrow) || quantity(string(self.autoGrow.maxSize)).compareTo(quantity(string(self.size)))
                     >= 0'
+                - fieldPath: .allowShrink
+                  message: storage.allowShrink and storage.autoGrow are both set;
+                    remove autoGrow until the volumes have been shrunk
+                  rule: '!has(self.allowShrink) || !self.allowShrink || !has(self.autoGrow)'
               tls:
                 description: TLS configures encryption of client and peer connections.
                   If unset, nothing is encrypted.

@@ -17,6 +17,44 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
+// stepResult is the outcome of planAndExecute.
+type stepResult struct {
+	// observed is the observation on which decision is based.
+	observed *observedCluster
+	decision plan.Decision
+	// stepErr is the error of the decision's step, or nil.
+	stepErr error
+}
+
+// planAndExecute executes the planner's next step. If the API server refuses the step, it plans again without it.
+func (r *Reconciler) planAndExecute(ctx context.Context, o *observedCluster) (stepResult, error) {
+	var refusals []plan.Refusal
+	isUncached := false
+	for {
+		o.plannerState.Refusals = refusals
+		d := plan.Next(o.plannerState)
+		// The caches may be stale, so confirm a destructive step by planning again with reads from the API server.
+		if d.Step.IsDestructive() && !isUncached {
+			cluster := &v1alpha1.MetaStoreCluster{}
+			err := r.APIReader.Get(ctx, client.ObjectKeyFromObject(o.cluster), cluster)
+			if err != nil {
+				return stepResult{}, err
+			}
+			if o, err = r.observe(ctx, r.APIReader, cluster); err != nil {
+				return stepResult{}, fmt.Errorf("observe: %w", err)
+			}
+			isUncached = true
+			continue
+		}
+		err := r.executeAndRecordStep(ctx, o, d)
+		cause := kube.RefusalMessage(err)
+		if cause == "" || len(refusals) == plan.MaxRefusals {
+			return stepResult{observed: o, decision: d, stepErr: err}, nil
+		}
+		refusals = append(refusals, plan.Refusal{Decision: d, Cause: cause})
+	}
+}
+
 // executeAndRecordStep executes the step that the planner chose for the cluster, and records the outcome in
 // the log, the metrics and a Kubernetes event.
 func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedCluster, d plan.Decision) error {
@@ -26,7 +64,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedCluste
 	err := r.executeStep(ctx, o, d.Step)
 	o.recordStepMetrics(d, err)
 	if err != nil {
-		if !isTransientError(err) {
+		// Every reconcile tries a refused step again, so the Stalled condition reports it instead of an event.
+		if !isTransientError(err) && kube.RefusalMessage(err) == "" {
 			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, v1alpha1.ReasonActionFailed,
 				string(d.Step.Action), "%s: %v", d.Message, err)
 		}
@@ -46,7 +85,7 @@ func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan
 	case plan.ApplyMemberConfigMap:
 		return r.serverSideApplyObject(ctx, o, configMapKey(o), r.desiredConfigMap(o), "")
 	case plan.ApplyStatefulSet:
-		return r.applyStatefulSet(ctx, o, s.Replicas)
+		return r.applyStatefulSet(ctx, o, s)
 	case plan.DeleteStatefulSetKeepPods:
 		return kube.DeleteIfUIDMatches(ctx, r.Client, o.statefulSet, client.PropagationPolicy(metav1.DeletePropagationOrphan))
 	case plan.DeletePod, plan.ForceDeletePod:
@@ -61,7 +100,8 @@ func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan
 		return r.createBackup(ctx, o, s.ObjectName)
 	case plan.RemoveRecoveryApproval:
 		return r.removeQuorumRecoveryApproval(ctx, o)
-	case plan.ExpandPVC, plan.RecordMemberIDOnPVC, plan.DeletePVC, plan.StartQuorumRecovery, plan.EndQuorumRecovery,
+	case plan.ExpandPVC, plan.CancelPVCExpansion,
+		plan.RecordMemberIDOnPVC, plan.DeletePVC, plan.StartQuorumRecovery, plan.EndQuorumRecovery,
 		plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.ProtectPVCFromPruning,
 		plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.MarkVolumeExpansionFailed:
 		return r.executePVCStep(ctx, o, s)
@@ -82,13 +122,14 @@ func (r *Reconciler) deletePod(ctx context.Context, o *observedCluster, s plan.S
 
 // applyStatefulSet applies the StatefulSet only if it is unchanged since it was observed, so that a replica
 // count derived from a stale version cannot overwrite a newer one.
-func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, replicas int) error {
+func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, s plan.Step) error {
+	replicas := s.Replicas
 	switch {
 	case o.statefulSet == nil:
 		return kube.ServerSideApply(ctx, r.Client, r.APIReader, r.desiredStatefulSet(o, replicas), "")
 	// Patch only the replica count, so that scaling leaves the pod template unchanged even if the cluster's
 	// spec is invalid.
-	case !o.plannerState.StatefulSet.DiffersFromSpec:
+	case s.KeepPodTemplate || !o.plannerState.StatefulSet.DiffersFromSpec:
 		return kube.PatchIfUIDMatches(ctx, r.Client, o.statefulSet, map[string]any{
 			"metadata": map[string]any{"resourceVersion": o.statefulSet.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
 		})

@@ -22,7 +22,7 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	available := o.availableCondition()
 	members := o.allMembersReadyCondition()
 	upToDate := o.upToDateCondition()
-	reason, message, stalled := o.stalledConditionReason(d, actErr)
+	reason, message, stalled := o.stalledConditionReason(d)
 	set(v1alpha1.ConditionAvailable, available)
 	set(v1alpha1.ConditionAllMembersReady, members)
 	set(v1alpha1.ConditionUpToDate, upToDate)
@@ -210,6 +210,9 @@ func (o *observedCluster) configValidCondition() metav1.Condition {
 	}
 	if lowered := tuning.QuotaCapMessage(&o.clusterWithExpandedStorage.Spec); lowered != "" {
 		return kube.TrueCondition(v1alpha1.ReasonQuotaLowered, lowered)
+	}
+	if kept := o.keptVolumeSizeMessage(); kept != "" {
+		return kube.TrueCondition(v1alpha1.ReasonVolumeSizeKept, kept)
 	}
 	return kube.TrueCondition(v1alpha1.ReasonConfigValid, "the spec is valid")
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -18,8 +17,6 @@ import (
 	"metastore.io/metastore/operator/member"
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
-	"metastore.io/metastore/operator/sanitize"
-	"metastore.io/metastore/operator/tuning"
 )
 
 // observedCluster is what one reconcile knows about a cluster: its Kubernetes objects, the responses of its
@@ -44,8 +41,8 @@ type observedCluster struct {
 	bootstrapRestoreID string
 	memberClient       member.Client
 	memberResponses    member.ClusterView
-	// clusterWithExpandedStorage is a copy of cluster whose spec.storage.size is the size that the volumes
-	// were expanded to.
+	// clusterWithExpandedStorage is a copy of cluster whose spec.storage.size is the result of
+	// effectiveVolumeSize.
 	clusterWithExpandedStorage *v1alpha1.MetaStoreCluster
 	effectiveTuning            v1alpha1.EffectiveTuning
 	// specErr is the reason why the spec is invalid, or nil.
@@ -115,13 +112,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	if err := r.observeBackups(ctx, o); err != nil {
 		return nil, err
 	}
-	o.clusterWithExpandedStorage = o.copyWithExpandedVolumeSize()
-	o.effectiveTuning, o.specErr = tuning.Derive(&o.clusterWithExpandedStorage.Spec)
-	o.specErr = cmp.Or(sanitize.InvalidValuesError(cluster), o.specErr)
-	if previous := cluster.Status.EffectiveTuning; previous != nil {
-		o.effectiveTuning.QuotaBackendBytes = tuning.PreserveLargerDefaultQuota(&o.clusterWithExpandedStorage.Spec,
-			previous.QuotaBackendBytes, o.effectiveTuning.QuotaBackendBytes)
-	}
+	o.deriveSizeAndTuning()
 	if err := r.observeTLS(ctx, o); err != nil {
 		return nil, err
 	}
@@ -134,6 +125,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	}
 	o.memberClient = r.NewMemberClient(cluster, credentials)
 	o.memberResponses = o.memberClient.Observe(ctx, o.runningMemberEndpoints())
+	o.deriveSizeAndTuning() // now with the size of the data
 	r.syncRootPasswordSecret(o)
 	r.observeQuotaPressure(ctx, o)
 	if err := r.buildPlannerState(ctx, o); err != nil {
@@ -215,4 +207,9 @@ func (o *observedCluster) runningMemberEndpoints() []string {
 func (o *observedCluster) reportedMemberStatus(ordinal int) (member.Status, bool) {
 	s, ok := o.memberResponses.StatusByEndpoint[o.clientURL(ordinal)]
 	return s, ok
+}
+
+// isMembershipKnown reports whether a quorum has returned the member list.
+func (o *observedCluster) isMembershipKnown() bool {
+	return o.memberResponses.MemberListErr == nil && len(o.memberResponses.Members) > 0
 }

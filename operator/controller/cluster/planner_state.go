@@ -30,7 +30,8 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 		TLS: o.toPlannerTLS(), Auth: o.toPlannerAuth(),
 		Spec:          toPlannerSpec(&o.clusterWithExpandedStorage.Spec),
 		PodsByOrdinal: map[int]plan.Pod{}, VolumesByOrdinal: map[int]plan.Volume{},
-		MembershipKnown: o.memberResponses.MemberListErr == nil && len(o.memberResponses.Members) > 0,
+		MembershipKnown: o.isMembershipKnown(),
+		ShrinkError:     o.shrinkError(),
 		ClusterID:       o.memberResponses.ClusterID, StatusClusterID: parseHexID(c.Status.ClusterID),
 		CurrentOperation: o.lastOperation(), PreviousClusterObjectName: o.objectLeftByDeletedCluster(),
 		CtlCommand: resources.ExecCommand(c, "ctl"),
@@ -64,6 +65,7 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 				return err
 			}
 		}
+		f.TooLarge = o.isTooLarge(pvc, f.Unbound)
 		f.OwnedByCluster = pvcOwnedByCluster(pvc, c)
 		f.HasFinalizer = memberpvc.HasBackupFinalizer(pvc)
 		f.MissingOperatorMetadata = len(resources.MissingArgoCDAnnotations(pvc.Annotations))+len(missingSelectorLabels(c, pvc)) > 0

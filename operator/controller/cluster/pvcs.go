@@ -100,7 +100,7 @@ func (r *Reconciler) executePVCStep(ctx context.Context, o *observedCluster, s p
 	switch {
 	case !ok:
 		return kube.ErrStaleObservation
-	case s.Action == plan.ExpandPVC:
+	case s.Action == plan.ExpandPVC || s.Action == plan.CancelPVCExpansion:
 		return r.patchPVC(ctx, pvc, pvcSizePatch(s.VolumeSizeBytes))
 	case s.Action == plan.AddPVCOwnerRef || s.Action == plan.RemovePVCOwnerRef:
 		return r.patchPVC(ctx, pvc, pvcOwnerRefPatch(o, pvc, s.Action == plan.AddPVCOwnerRef))

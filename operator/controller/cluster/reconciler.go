@@ -3,11 +3,11 @@
 // decides on one step; executeAndRecordStep executes the step; and updateStatus writes the status from the
 // same observation.
 //
-// A reconcile executes at most one step, never sleeps, and updates the status even if the step failed. The
-// NetworkPolicy, the keyspace DNS names and the owners of the CA Secret are reconciled in addition to the
-// step, because no member depends on them. Upgrades are finished, Raft groups are balanced and
-// spec.replicaOf is applied only when no step is left, except that a promotion does not wait. A reconcile writes
-// nothing if nothing has changed, and the operator can be restarted between any two API calls.
+// A reconcile executes at most one step, not counting those that the API server refuses. It never sleeps, and
+// updates the status even if the step failed. The NetworkPolicy, the keyspace DNS names and the owners of the CA
+// Secret are reconciled in addition to the step, because no member depends on them. Upgrades are finished, Raft
+// groups are balanced and spec.replicaOf is applied only when no step is left, except that a promotion does not
+// wait. A reconcile writes nothing if nothing has changed, and the operator can be restarted between any two API calls.
 //
 // Package controller registers the Reconciler with the manager. Package restore uses this package for the PVC
 // annotation through which a cluster and its restore coordinate, and for the members' image.
@@ -157,19 +157,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 	}
-	d := plan.Next(o.plannerState)
-	// The caches may be stale, so confirm a destructive step by planning again with reads from the API
-	// server.
-	if d.Step.IsDestructive() {
-		if err := r.APIReader.Get(ctx, req.NamespacedName, cluster); err != nil {
-			return ctrl.Result{}, client.IgnoreNotFound(err)
-		}
-		if o, err = r.observe(ctx, r.APIReader, cluster); err != nil {
-			return ctrl.Result{}, fmt.Errorf("observe: %w", err)
-		}
-		d = plan.Next(o.plannerState)
+	result, err := r.planAndExecute(ctx, o)
+	if err != nil {
+		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	actErr := r.executeAndRecordStep(ctx, o, d)
+	o = result.observed
+	d := result.decision
+	actErr := result.stepErr
 	// The members are not ready for this change yet. Report that the operator is waiting instead of reporting
 	// an error, unless the planner specified a failure reason for the step.
 	if errors.Is(actErr, member.ErrTemporarilyRejected) && d.ReasonIfStepFails == "" {
@@ -197,6 +191,8 @@ func (r *Reconciler) requeueResult(o *observedCluster, d plan.Decision, actErr e
 		return ctrl.Result{}, actErr
 	case d.Step.Action != plan.NoAction:
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.DelayAfterChange}, nil
+	case d.AwaitsRefusedStep:
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.IdlePollInterval}, nil
 	case d.Reason == v1alpha1.ReasonDeleting:
 		return ctrl.Result{}, nil
 	case d.IsWaiting() && !d.IsWaitOverdue(o.now):

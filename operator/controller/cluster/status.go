@@ -3,12 +3,10 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -229,16 +227,11 @@ func (o *observedCluster) operationStatus(d plan.Decision, actErr error) *v1alph
 
 // stalledConditionReason reports whether and why the cluster needs manual intervention: the operator has waited for
 // something past its deadline, part of the spec cannot be applied, or the API server rejects a step.
-func (o *observedCluster) stalledConditionReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
-	var status apierrors.APIStatus
+func (o *observedCluster) stalledConditionReason(d plan.Decision) (reason, message string, ok bool) {
 	d.SpecProblems = slices.DeleteFunc(slices.Clone(d.SpecProblems), func(b plan.SpecProblem) bool {
 		return o.now.Before(b.GracePeriodEnd)
 	})
-	rejected := apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	switch {
-	case rejected && errors.As(actErr, &status):
-		return v1alpha1.ReasonActionRefused, fmt.Sprintf("%s; the API server rejected this step: %s", d.Message,
-			status.Status().Message), true
 	case len(d.SpecProblems) > 0 && d.SpecProblems[0].IsLikelyRootCause:
 		return d.SpecProblems[0].Reason, d.SpecProblems[0].Message, true
 	case d.IsWaitOverdue(o.now):

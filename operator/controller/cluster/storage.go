@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -16,58 +15,6 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
-
-// copyWithExpandedVolumeSize returns a copy of the cluster with spec.storage.size set to the volume size
-// after automatic expansion. The operator never modifies the stored spec, so it reads this size from the PVCs
-// and the volume claim template. It ignores a PVC larger than autoGrow.maxSize, which someone else must have
-// resized.
-func (o *observedCluster) copyWithExpandedVolumeSize() *v1alpha1.MetaStoreCluster {
-	out := o.cluster.DeepCopy()
-	storage := &out.Spec.Storage
-	raiseTo := func(q *resource.Quantity) {
-		if q.Cmp(storage.Size) > 0 {
-			storage.Size = q.DeepCopy()
-		}
-	}
-	if o.statefulSet != nil {
-		for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
-			if t.Name == resources.DataVolumeName {
-				raiseTo(t.Spec.Resources.Requests.Storage())
-			}
-		}
-	}
-	if storage.AutoGrow == nil {
-		return out
-	}
-	for _, pvc := range o.pvcsByOrdinal {
-		if q := pvc.Spec.Resources.Requests.Storage(); q.Cmp(storage.AutoGrow.MaxSize) <= 0 {
-			raiseTo(q)
-		}
-	}
-	return out
-}
-
-// storageClassDiffers reports whether class differs from the storage class in the spec. A spec without a
-// class accepts any.
-func (o *observedCluster) storageClassDiffers(class *string) bool {
-	want := o.cluster.Spec.Storage.StorageClassName
-	if want == nil {
-		return false
-	}
-	return class == nil || *class != *want
-}
-
-// claimTemplateDiffers reports whether the StatefulSet's volume claim template is too small or has the wrong
-// storage class.
-func (o *observedCluster) claimTemplateDiffers() bool {
-	for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
-		if t.Name == resources.DataVolumeName {
-			return t.Spec.Resources.Requests.Storage().Cmp(o.clusterWithExpandedStorage.Spec.Storage.Size) < 0 ||
-				o.storageClassDiffers(t.Spec.StorageClassName)
-		}
-	}
-	return false
-}
 
 // fillStorageState adds the members' alarms to the planner's input. While the quota is too small, it also marks
 // the pods that need a restart to pick up a larger quota, because members read the quota only at startup.

@@ -46,7 +46,9 @@ func (o *observedCluster) fillVolumeExpansionState(timeout time.Duration) {
 	for ordinal, pvc := range o.pvcsByOrdinal {
 		p, ok := w.PodsByOrdinal[ordinal]
 		v := w.VolumesByOrdinal[ordinal]
-		willBeReplaced := v.StorageClassDiffers && w.StorageClassError == ""
+		changesClass := v.StorageClassDiffers && w.StorageClassError == ""
+		shrinks := v.TooLarge && w.ShrinkError == ""
+		willBeReplaced := changesClass || shrinks
 		// A pod on a lost node does not count as stopped, because it may still be using the volume.
 		stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating && !p.NodeDeleted && !p.NodeUnreachable
 		mayStop := p.Ready && toleratesDowntime

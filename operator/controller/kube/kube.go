@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -61,6 +62,24 @@ var ErrStaleObservation = errors.New("the object has changed since it was observ
 // observed. The next reconcile sees the change, so such a failure is not reported to the user.
 func IsStaleReadError(err error) bool {
 	return apierrors.IsConflict(err) || errors.Is(err, ErrStaleObservation)
+}
+
+// RefusalMessage returns the API server's message if validation, authorization, a quota or admission control has
+// refused a request, which then had no effect. An admission webhook that is down counts too. For any other error,
+// it returns "".
+func RefusalMessage(err error) string {
+	var status apierrors.APIStatus
+	if IsStaleReadError(err) || !errors.As(err, &status) {
+		return ""
+	}
+	message := status.Status().Message
+	// A webhook chooses its own status code.
+	fromWebhook := strings.Contains(message, "admission webhook") || strings.Contains(message, "failed calling webhook")
+	if fromWebhook || apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) ||
+		apierrors.IsRequestEntityTooLargeError(err) {
+		return message
+	}
+	return ""
 }
 
 // GetOrNil gets the named object from the namespace that the object sibling is in. It returns nil if the

@@ -82,6 +82,8 @@ func planClusterFinalizer(w *State) *Decision {
 func planPVCFinalizers(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		switch v := w.VolumesByOrdinal[ordinal]; {
+		case w.isRefused(newStep(AddPVCFinalizer, ordinal)), w.isRefused(newStep(RemovePVCFinalizer, ordinal)):
+			continue
 		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.podHoldsLastDataCopy(ordinal):
 			return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal),
 				v1alpha1.ReasonReleasingVolume, "removing the finalizer from the deleted PVC of ordinal %d", ordinal)

@@ -13,8 +13,7 @@ import (
 // explicitly requested it.
 //
 // An unsafe step is replaced by a wait. Later stages may normally act during that wait, because they can
-// restore the missing copies. They may not during a deletion, restore or quorum recovery, or before the
-// StatefulSet exists.
+// restore the missing copies; excludesOtherWork has the exceptions.
 func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	loss := w.checkDataLoss(d.Step)
 	if loss == "" {
@@ -25,7 +24,7 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	if _, anyUnhealthy := w.firstUnhealthyMember(-1); anyUnhealthy {
 		limit = w.Limits.MemberStartTimeout // allow time for the unhealthy member to recover, which may make the step safe
 	}
-	if w.Deleting || d.Operation == opRestore || d.Operation == opRecoverQuorum || w.StatefulSet == nil {
+	if w.excludesOtherWork(d.Decision) {
 		yields = blockLaterStages
 	}
 	return &stageResult{Decision: *w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, d.Reason, "%s", loss), laterStagePolicy: yields}

@@ -27,6 +27,8 @@ const (
 	DeleteStatefulSetKeepPods Action = "DropSet"
 	// ExpandPVC raises the storage request of a PVC to Step.VolumeSizeBytes.
 	ExpandPVC Action = "GrowVolume"
+	// CancelPVCExpansion lowers the storage request of a PVC whose expansion has failed to Step.VolumeSizeBytes.
+	CancelPVCExpansion Action = "CancelGrowth"
 	// AddPVCOwnerRef adds the cluster as an owner of a PVC, so that the PVC is garbage collected with the
 	// cluster.
 	AddPVCOwnerRef Action = "OwnVolume"
@@ -123,7 +125,9 @@ type Step struct {
 	PodOrdinal int
 	MemberID   MemberID
 	Replicas   int
-	// VolumeSizeBytes is the size that ExpandPVC requests.
+	// KeepPodTemplate makes ApplyStatefulSet change only the replica count, because the new template was refused.
+	KeepPodTemplate bool
+	// VolumeSizeBytes is the size that ExpandPVC or CancelPVCExpansion requests.
 	VolumeSizeBytes int64
 	// Alarm is the alarm that DisarmAlarm clears.
 	Alarm Alarm
@@ -146,6 +150,9 @@ func (s Step) String() string {
 	}
 	if s.Replicas != 0 {
 		out += fmt.Sprintf(" replicas=%d", s.Replicas)
+	}
+	if s.KeepPodTemplate {
+		out += " keep-template"
 	}
 	if s.UsePeerTLS {
 		out += " https"
@@ -190,6 +197,8 @@ type Decision struct {
 	// WaitDeadline is the time after which a wait is overdue and the cluster is reported as stalled. It is
 	// zero if the decision is not a wait.
 	WaitDeadline time.Time
+	// AwaitsRefusedStep is true if the decision is to wait because the API server refuses all remaining steps.
+	AwaitsRefusedStep bool
 	// SpecProblems lists the parts of the spec that cannot be applied. They are reported in the status, and
 	// Step is executed regardless.
 	SpecProblems []SpecProblem

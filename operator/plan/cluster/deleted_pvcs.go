@@ -2,7 +2,7 @@ package cluster
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// planDeletedPVCReplacement replaces voters whose PVC was deleted, either by planStorageClassChange or by
+// planDeletedPVCReplacement replaces voters whose PVC was deleted, either by planVolumeMigration or by
 // someone else. A deleted PVC remains until its pod terminates.
 //
 // The pod is deleted before the member is removed. The member therefore still belongs to the cluster during
@@ -23,13 +23,13 @@ func (w *State) volumeReplacementReason(m Member) string {
 	v, ok := w.VolumesByOrdinal[m.Ordinal]
 	op := w.CurrentOperation
 	replacingMember := op.Type == opReplaceMember && op.MemberOrdinal == m.Ordinal
-	isVolumeReason := op.Reason == v1alpha1.ReasonStorageClassDiffers || op.Reason == v1alpha1.ReasonVolumeDeleted
+	isVolumeReason := causeByMigrationReason[op.Reason] != "" || op.Reason == v1alpha1.ReasonVolumeDeleted
 	oldVolumeGone := !ok || v.MemberID == 0
 	switch {
 	case m.IsLearner || m.Ordinal < 0:
 		return ""
-	case w.pvcDeleted(m.Ordinal) && v.StorageClassDiffers:
-		return v1alpha1.ReasonStorageClassDiffers
+	case w.pvcDeleted(m.Ordinal) && v.migrationReason() != "":
+		return v.migrationReason()
 	case w.pvcDeleted(m.Ordinal):
 		return v1alpha1.ReasonVolumeDeleted
 	case replacingMember && isVolumeReason && !m.Responsive && oldVolumeGone:

@@ -8,8 +8,8 @@ const DisruptionBudgetPrefix = "PodDisruptionBudget/"
 // DisruptionBudget describes the PodDisruptionBudget that keeps evictions, such as those of a node drain, from
 // costing the cluster its quorum.
 type DisruptionBudget struct {
-	// MinAvailable is how many pods must stay ready. It is 0 for a single voter, whose node could otherwise
-	// never be drained.
+	// MinAvailable is how many pods must stay ready. It is 0 for a hibernated cluster, and for a single voter,
+	// whose node could otherwise never be drained.
 	MinAvailable int
 	// NonVoterOrdinals lists the pods that the budget ignores, because they do not count toward the quorum.
 	NonVoterOrdinals []int
@@ -23,7 +23,7 @@ type DisruptionBudget struct {
 // The budget requires a quorum of ready voters, and one more pod while the operator is about to stop, remove or
 // promote a voter. These steps are destructive, so they are planned again from uncached reads once the budget is
 // applied. An earlier eviction is then visible to the planner, and a later one is checked against the raised
-// budget.
+// budget. The budget also covers the steps that follow if the API server refuses the next one.
 //
 // The operator does not use the Eviction API itself. That API cannot guard a scale-down or a promotion, would
 // never allow restarting one of two voters, and fails for a pod that a second budget selects.
@@ -32,21 +32,30 @@ func NextDisruptionBudget(w State) (b DisruptionBudget, known bool) {
 	if w.DataAtRisk() {
 		return DisruptionBudget{DataAtRisk: true}, true
 	}
+	// Monitoring reports a budget that cannot be met. The budget returns before the first pod does.
+	hasNoPods := len(w.PodsByOrdinal) == 0
+	if hasNoPods && w.Spec.Hibernated {
+		return DisruptionBudget{}, true
+	}
 	if !w.MembershipKnown {
 		if n := w.inferredReplicas(); n > 1 {
-			return DisruptionBudget{MinAvailable: quorumSize(n)}, false
+			return DisruptionBudget{MinAvailable: quorumSize(n)}, hasNoPods
 		}
 		return DisruptionBudget{}, true
 	}
 	w.ObjectNamesToApply = nil
-	next := Next(w).Step
+	steps := reachableSteps(w)
+	last := steps[len(steps)-1]
+	stopsVoter := func(s Step) bool {
+		return slices.ContainsFunc(w.Members, func(m Member) bool { return w.isVoterAboutToStop(m, s) })
+	}
 	b.NonVoterOrdinals = w.nonVoterOrdinals()
 	switch voters, _ := w.countVoters(-1); {
-	case next.Action == PromoteLearner:
+	case last.Action == PromoteLearner:
 		b.MinAvailable = quorumSize(voters) + 1
-		b.NonVoterOrdinals = slices.DeleteFunc(b.NonVoterOrdinals, func(n int) bool { return n == next.PodOrdinal })
+		b.NonVoterOrdinals = slices.DeleteFunc(b.NonVoterOrdinals, func(n int) bool { return n == last.PodOrdinal })
 	case voters == 1:
-	case slices.ContainsFunc(w.Members, func(m Member) bool { return w.isVoterAboutToStop(m, next) }):
+	case slices.ContainsFunc(steps, stopsVoter):
 		b.MinAvailable = quorumSize(voters) + 1
 	default:
 		b.MinAvailable = quorumSize(voters)

@@ -9,6 +9,7 @@ import (
 func TestDisruptionBudgetFollowsTheNextStep(t *testing.T) {
 	const two = "0: pod=ready vol=10 member=a0 leader\n1: pod=ready vol=10 member=a1\n"
 	const three = two + "2: pod=ready vol=10 member=a2\n"
+	const stopped = "0: vol=10 recorded=a0\n1: vol=10 recorded=a1\n2: vol=10 recorded=a2\nset replicas=0\nblind\n"
 	for _, c := range []struct{ name, world, want string }{
 		{"idle", three + "set", "{2 [] false} true"},
 		{"before a restart", three + "set rev=b", "{3 [] false} true"},
@@ -27,6 +28,10 @@ func TestDisruptionBudgetFollowsTheNextStep(t *testing.T) {
 			"{0 [] false} true"},
 		{"broken first member", "0: pod=crash exit=1 vol=10\nset replicas=1\nnew", "{0 [] false} true"},
 		{"no quorum", three + "set\nblind", "{2 [] false} false"},
+		{"before a restart that follows a refusable step", three + "set rev=b\nspec size=20", "{3 [] false} true"},
+		{"hibernating", three + "set replicas=0\nspec hibernated\nblind", "{2 [] false} false"},
+		{"hibernated", stopped + "spec hibernated", "{0 [] false} true"},
+		{"resuming", stopped + "spec", "{2 [] false} true"},
 		{"last copy", "0: pod=ready vol=10 vol-ending member=a0 leader\nset replicas=1", "{0 [] true} true"},
 	} {
 		w, err := parseWorld(c.world)
@@ -40,9 +45,10 @@ func TestDisruptionBudgetFollowsTheNextStep(t *testing.T) {
 }
 
 // Evictions arrive at any time, including between the operator's last observation and its step. With three or
-// more voters, a quorum of them must keep running, and both the operator and the drains must finish.
+// more voters, a quorum of them must keep running, and both the operator and the drains must finish. In every other
+// run, the API server refuses some steps for a while.
 func TestDrainsAndStepsKeepTheQuorum(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range uint64(200) {
 		r := &drainSimulator{simulator: newSimulator(seed)}
 		r.faultsStopped, r.spec.Replicas = true, 3
 		for i := range 150 {
@@ -53,9 +59,15 @@ func TestDrainsAndStepsKeepTheQuorum(t *testing.T) {
 				r.set.UpdateRevision = fmt.Sprint(i)
 			case 2:
 				r.class = 1 - r.class
+			case 3, 4:
+				if seed%2 == 1 {
+					refusable := []Action{DeletePod, DeletePVC, ApplyStatefulSet, RecordMemberIDOnPVC, NoAction}
+					r.refused = refusable[r.random.IntN(len(refusable))]
+				}
 			}
 			r.step(t, seed, r.drain)
 		}
+		r.refused = NoAction
 		for i := 0; r.step(t, seed, func() {}).Reason != ReasonFullyReconciled; i++ {
 			if i == 300 {
 				r.logHistory(t)
@@ -72,6 +84,8 @@ func TestDrainsAndStepsKeepTheQuorum(t *testing.T) {
 type drainSimulator struct {
 	*simulator
 	budget DisruptionBudget
+	// refused is the action that the API server refuses, or NoAction.
+	refused Action
 }
 
 // step runs one reconcile. It calls interfere before the observation and before the step.
@@ -85,6 +99,7 @@ func (r *drainSimulator) step(t *testing.T, seed uint64, interfere func()) Decis
 	if known && fmt.Sprint(budget) != fmt.Sprint(r.budget) {
 		w.ObjectNamesToApply = []string{DisruptionBudgetPrefix + "x"}
 	}
+	w = withRefusedActions(w, string(r.refused))
 	d := Next(w)
 	interfere()
 	since := w.waitStartTime(d.Operation, d.MemberOrdinal, d.Reason)

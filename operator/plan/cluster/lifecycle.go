@@ -36,7 +36,7 @@ func planHibernation(w *State) *Decision {
 	case !w.Spec.Hibernated:
 		return nil
 	case w.StatefulSet.Replicas > 0:
-		return stepDecision(opHibernate, -1, applyStatefulSetStep(0), v1alpha1.ReasonSpecChanged,
+		return stepDecision(opHibernate, -1, w.applyStatefulSetStep(0), v1alpha1.ReasonSpecChanged,
 			"stopping all members for hibernation; the volumes are retained")
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {

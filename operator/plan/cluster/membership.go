@@ -16,8 +16,9 @@ func planVacantOrdinals(w *State) *Decision {
 	highest := w.StatefulSet.Replicas - 1
 	// A member beyond the StatefulSet's replicas was stopped for its removal, which must come first.
 	needed := slices.ContainsFunc(w.Members, func(m Member) bool { return m.Ordinal >= highest })
-	if !needed && highest >= w.Spec.Replicas && highest > 0 {
-		return stepDecision(opScaleIn, highest, applyStatefulSetStep(highest), v1alpha1.ReasonMemberRemoved,
+	shrink := w.applyStatefulSetStep(highest)
+	if !needed && highest >= w.Spec.Replicas && highest > 0 && !w.isRefused(shrink) {
+		return stepDecision(opScaleIn, highest, shrink, v1alpha1.ReasonMemberRemoved,
 			"member %d was removed from the cluster; deleting its pod", highest)
 	}
 	for ordinal := range min(w.StatefulSet.Replicas, w.Spec.Replicas) {
@@ -28,6 +29,9 @@ func planVacantOrdinals(w *State) *Decision {
 			continue // one membership change at a time: the pending learner joins first
 		}
 		if d := w.deletePVCAndPod(ordinal); d != nil {
+			if w.isRefused(d.Step) {
+				continue
+			}
 			return d
 		}
 		return stepDecision(opReplaceMember, ordinal, w.addLearnerStep(ordinal), v1alpha1.ReasonMemberRemoved,
@@ -90,6 +94,9 @@ func planMemberIDRecording(w *State) *Decision {
 		s := newStep(RecordMemberIDOnPVC, m.Ordinal)
 		s.MemberID = m.ID
 		s.UsePeerTLS = m.UsesPeerTLS
+		if w.isRefused(s) {
+			continue
+		}
 		if same && v.UsesPeerTLS != m.UsesPeerTLS {
 			return stepDecision(opRollingUpdate, m.Ordinal, s, v1alpha1.ReasonPeerURLChanged,
 				"recording the new peer URL of member %d on its PVC", m.Ordinal)
@@ -133,7 +140,7 @@ func (w *State) planLearnerStep(m Member) *Decision {
 			"removing learner %d, which is no longer needed", m.Ordinal)
 	}
 	if m.Ordinal >= w.StatefulSet.Replicas {
-		return stepDecision(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), v1alpha1.ReasonLearnerAdded,
+		return stepDecision(op, m.Ordinal, w.applyStatefulSetStep(m.Ordinal+1), v1alpha1.ReasonLearnerAdded,
 			"learner %d was added; starting its pod", m.Ordinal)
 	}
 	if hasPod && v.Terminating && !p.Terminating && m.HasStarted {

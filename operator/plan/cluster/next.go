@@ -8,19 +8,29 @@ import (
 
 // Next returns the next step for a MetaStoreCluster. It runs the functions in planningStages in priority
 // order and returns the first decision, unless its step would lose data. Some stages are skipped once their
-// wait is overdue, so that one broken member does not block work on the others.
+// wait is overdue, so that one broken member does not block work on the others. So is a stage whose step the API
+// server has refused; see Refusal.
 func Next(w State) Decision {
 	w.DiscardResponsesFromOtherClusters()
 	w.postponeOfflineExpansion()
+	return w.withRefusals(w.runStages())
+}
+
+func (w *State) runStages() Decision {
 	var blocked []SpecProblem
 	var fallback *Decision
+stages:
 	for _, stage := range planningStages {
-		d := stage(&w, &blocked)
+		d := stage(w, &blocked)
 		if d != nil {
 			d = w.preventDataLoss(d)
 		}
 		switch {
 		case d == nil:
+		case w.isBlockedByRefusal(d.Decision):
+			if w.excludesOtherWork(d.Decision) {
+				break stages
+			}
 		case d.allowsLaterStagesAt(w.Now):
 			if fallback == nil {
 				fallback = &d.Decision
@@ -36,6 +46,14 @@ func Next(w State) Decision {
 	}
 	fallback.SpecProblems = blocked
 	return *fallback
+}
+
+// excludesOtherWork reports whether no later stage may run while the step of d cannot be taken. The later stages need
+// a StatefulSet, and a cluster that is not being created, deleted, restored or recovered.
+func (w *State) excludesOtherWork(d Decision) bool {
+	recovering := d.Operation == opRecoverQuorum && d.Step.Action != RemoveRecoveryApproval
+	createsStatefulSet := w.StatefulSet == nil && d.Step.Action == ApplyStatefulSet
+	return !w.Bootstrapped || w.Deleting || d.Operation == opRestore || recovering || createsStatefulSet
 }
 
 // stageResult is the decision of one planning stage (see planningStages). If the decision is to wait,
@@ -87,7 +105,9 @@ var planningStages = []planningStage{
 	reportPodAndPVCProblems,
 	reportRejectedServerConfig,
 	blockingStage(planStatefulSet),
+	blockingStage(awaitStatefulSetController),
 	planVolumeExpansion,
+	blockingStage(planExpansionCancellation),
 	blockingStage(planUnboundPVCDeletion),
 	blockingStage(planHibernation),
 	blockingStage(planPodsOnDeletedNodes),
@@ -109,7 +129,7 @@ var planningStages = []planningStage{
 	blockingStage(planPeerURLSchemeChange),
 	blockingStage(planRollingUpdate),
 	blockingStage(planScaling),
-	planStorageClassChange,
+	planVolumeMigration,
 	stageWithPolicy(runLaterStages, reportUnhealthyMember),
 }
 

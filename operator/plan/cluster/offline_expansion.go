@@ -17,7 +17,7 @@ import (
 func planPodFinalizerRemoval(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		p := w.PodsByOrdinal[ordinal]
-		if !p.HasExpansionFinalizer {
+		if !p.HasExpansionFinalizer || w.isRefused(newStep(RemovePodFinalizer, ordinal)) {
 			continue
 		}
 		switch {

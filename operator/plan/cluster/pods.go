@@ -101,8 +101,9 @@ func (w *State) isPodOutdated(p Pod) bool {
 // which may return with its member still running.
 func planPodsOnDeletedNodes(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
-		if p := w.PodsByOrdinal[ordinal]; p.NodeDeleted && !p.Ready && !w.podHoldsLastDataCopy(ordinal) {
-			return stepDecision(opAwaitMemberRecovery, ordinal, newStep(ForceDeletePod, ordinal), v1alpha1.ReasonNodeLost,
+		s := newStep(ForceDeletePod, ordinal)
+		if p := w.PodsByOrdinal[ordinal]; p.NodeDeleted && !p.Ready && !w.podHoldsLastDataCopy(ordinal) && !w.isRefused(s) {
+			return stepDecision(opAwaitMemberRecovery, ordinal, s, v1alpha1.ReasonNodeLost,
 				"force-deleting pod %d because its node no longer exists", ordinal)
 		}
 	}
@@ -156,7 +157,7 @@ func planBrokenPodReplacement(w *State) *Decision {
 			continue
 		}
 		inGracePeriod := p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsivePodGracePeriod))
-		if inGracePeriod || w.shouldKeepOldPod(p) {
+		if inGracePeriod || w.shouldKeepOldPod(p) || w.isRefused(w.deletePodStep(ordinal)) {
 			continue
 		}
 		return stepDecision(opRollingUpdate, ordinal, w.deletePodStep(ordinal), v1alpha1.ReasonBrokenRevision,

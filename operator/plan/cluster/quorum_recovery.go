@@ -313,7 +313,7 @@ func (w *State) removeRecoveryApproval() *Decision {
 // cluster's data is certainly lost, or the user has requested the recovery or restore.
 func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *Decision {
 	if w.StatefulSet != nil && w.StatefulSet.Replicas > 0 {
-		return stepDecision(op, -1, applyStatefulSetStep(0), reason, "stopping all pods %s", purpose)
+		return stepDecision(op, -1, w.applyStatefulSetStep(0), reason, "stopping all pods %s", purpose)
 	}
 	ordinals := sortedOrdinals(w.PodsByOrdinal)
 	for _, ordinal := range ordinals {
@@ -338,7 +338,7 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 // runs for a while without serving, the pod is restarted, because it may have started with a stale ConfigMap.
 func (w *State) startSurvivingMember(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
-		return stepDecision(opRecoverQuorum, ordinal, applyStatefulSetStep(ordinal+1),
+		return stepDecision(opRecoverQuorum, ordinal, w.applyStatefulSetStep(ordinal+1),
 			v1alpha1.ReasonForcingNewCluster, "forcing a new cluster from member %d", ordinal)
 	}
 	p, ok := w.PodsByOrdinal[ordinal]

@@ -40,18 +40,20 @@ func startFailureReason(p Pod) string {
 }
 
 func describeMemberFailure(ordinal int, reason string) string {
+	if cause := causeByMigrationReason[reason]; cause != "" {
+		return fmt.Sprintf("the PVC of member %d was deleted because %s", ordinal, cause)
+	}
 	format := map[string]string{
-		v1alpha1.ReasonVolumeLost:          "the volume of member %d is lost",
-		v1alpha1.ReasonDataDirEmpty:        "member %d found its data directory empty although it had started before",
-		v1alpha1.ReasonDataDirMismatch:     "member %d found data that does not belong to it",
-		v1alpha1.ReasonDataCorrupt:         "member %d found its data to be corrupt",
-		v1alpha1.ReasonDataFormatTooNew:    "member %d found data written by a newer version; set the version back to the newer one",
-		v1alpha1.ReasonDataDirLocked:       "the data directory of member %d is locked by another process",
-		v1alpha1.ReasonMemberStarting:      "member %d is starting",
-		v1alpha1.ReasonVolumeFull:          "the volume of member %d is full; increase spec.storage.size",
-		v1alpha1.ReasonNodeLost:            "the node of member %d is unreachable",
-		v1alpha1.ReasonStorageClassDiffers: "the PVC of member %d was deleted because its storage class differs from the spec",
-		v1alpha1.ReasonVolumeDeleted:       "the PVC of member %d was deleted",
+		v1alpha1.ReasonVolumeLost:       "the volume of member %d is lost",
+		v1alpha1.ReasonDataDirEmpty:     "member %d found its data directory empty although it had started before",
+		v1alpha1.ReasonDataDirMismatch:  "member %d found data that does not belong to it",
+		v1alpha1.ReasonDataCorrupt:      "member %d found its data to be corrupt",
+		v1alpha1.ReasonDataFormatTooNew: "member %d found data written by a newer version; set the version back to the newer one",
+		v1alpha1.ReasonDataDirLocked:    "the data directory of member %d is locked by another process",
+		v1alpha1.ReasonMemberStarting:   "member %d is starting",
+		v1alpha1.ReasonVolumeFull:       "the volume of member %d is full; increase spec.storage.size",
+		v1alpha1.ReasonNodeLost:         "the node of member %d is unreachable",
+		v1alpha1.ReasonVolumeDeleted:    "the PVC of member %d was deleted",
 	}[reason]
 	return fmt.Sprintf(format, ordinal)
 }
@@ -93,6 +95,10 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 	v := w.VolumesByOrdinal[m.Ordinal]
 	cause := describeMemberFailure(m.Ordinal, reason)
 	if other, ok := w.joiningLearner(); ok {
+		if w.isRefused(w.applyStatefulSetStep(other.Ordinal + 1)) {
+			return stepDecision(opScaleOut, other.Ordinal, removeMemberStep(other), v1alpha1.ReasonLearnerNotNeeded,
+				"%s; removing learner %d first, because its pod cannot be added", cause, other.Ordinal)
+		}
 		return w.waitWithTimeout(opReplaceMember, m.Ordinal, w.Limits.LearnerJoinTimeout, reason,
 			"%s; the member will be replaced after learner %d has joined", cause, other.Ordinal)
 	}

@@ -79,7 +79,7 @@ func (w *State) stopMemberBeforeRemoval(highest Member) *Decision {
 	case len(w.Members) < 3, w.unhealthyReason(highest) == "" && healthy < quorumSize(all):
 		return nil
 	case highest.Ordinal < w.StatefulSet.Replicas && w.unhealthyReason(highest) == "":
-		return stepDecision(opScaleIn, highest.Ordinal, applyStatefulSetStep(highest.Ordinal), v1alpha1.ReasonReplicasDiffer,
+		return stepDecision(opScaleIn, highest.Ordinal, w.applyStatefulSetStep(highest.Ordinal), v1alpha1.ReasonReplicasDiffer,
 			"scaling down from %d to %d members; stopping the member with the highest ordinal before removing it",
 			len(w.Members), w.Spec.Replicas)
 	case highest.Ordinal < w.StatefulSet.Replicas || !ok || p.NodeUnreachable:

@@ -104,6 +104,11 @@ type State struct {
 	// StorageClassError is a message, with advice, that the storage class in the spec does not exist. It is
 	// empty if the class exists. The controller checks this only when some volume has a different class.
 	StorageClassError string
+	// ShrinkError explains why the data does not fit on volumes of the size in the spec. It is empty if the data
+	// fits, or if the spec does not allow shrinking.
+	ShrinkError string
+	// Refusals lists the steps that the API server has refused in this reconcile, in order.
+	Refusals []Refusal
 	// HighestRevision is the highest key-value revision that a responding member has reported.
 	HighestRevision int64
 	// RecoveryIDInConfigMap is the quorum recovery ID in the members' ConfigMap, which tells a member to
@@ -328,6 +333,8 @@ type Volume struct {
 	StorageClassError string
 	// StorageClassDiffers is true if the PVC's storage class differs from the spec.
 	StorageClassDiffers bool
+	// TooLarge is true if the PVC requests more than the spec, and may be replaced with a smaller one.
+	TooLarge bool
 	// Expandable is true if the storage class allows volume expansion.
 	Expandable  bool
 	Terminating bool

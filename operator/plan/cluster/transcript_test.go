@@ -13,14 +13,19 @@ import (
 )
 
 // TestTranscripts runs the data-driven cases in testdata. Each case consists of a comment, the line "next", a
-// State in the notation of parseWorld, the line "----", and the expected decision. Run with -rewrite to
-// update the expectations.
+// State in the notation of parseWorld, the line "----", and the expected decision. With "next refuse=(A,B)",
+// the API server refuses the actions A and B. Run with -rewrite to update the expectations.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, file string) {
 		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
 			w, err := parseWorld(d.Input)
 			if err != nil || d.Cmd != "next" {
 				d.Fatalf(t, "%s: %v in\n%s", d.Cmd, err, d.Input)
+			}
+			if d.HasArg("refuse") {
+				var actions []string
+				d.ScanArgs(t, "refuse", &actions)
+				w = withRefusedActions(w, actions...)
 			}
 			got := render(w, Next(w))
 			if again := render(w, Next(w)); again != got {
@@ -68,12 +73,13 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	confirmed | used-permission | recovery ordinal=2 word=w | forcing w
 //	tls client=Required peer=Required [client-certs] [peer-certs] | tls-trouble why
 //	auth [wanted] [ready] [kept] [known] [enabled] [accepted] [current] | auth-trouble reason why
-//	cluster of=2 (the responding cluster; ours is 1) | restored | class-missing why
+//	cluster of=2 (the responding cluster; ours is 1) | restored | class-missing why | no-fit why
 //	restore phase=Stopped [above=9] [orphaned] | begins-with NAME | other-data | failed why | revision 12
 //	last-backup|update-backup name Running|Complete|Failed|Missing why [lacks=7] [lacks-others] [last] | held
 //	keyspace-backups [deleting=a/b,a/c] [live=a/d] [error=why] [since=1s] (the cluster's deletion)
 //	objects Service/x Service/y | settings-differ | deleting | namespace-ends | new | blind | read-only
 //	invalid why | contested why | taken why | leftover Kind/x
+//	no-pods | only-first (these drop the pods, or all members but one, of the lines before)
 //	waited TYPE ordinal=1 reason=PodMissing since=30s
 //	2: pod=ready|starting|crash|pending ... vol=10 ... member=a2 ...
 //
@@ -84,7 +90,7 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //     evicted, refused= (the start error).
 //   - Volume: recorded=, vol-age=, fixed, vol-ending, vol-lost, other-token, vol-node=gone, vol-differs
 //     (from https), vol-class=other, vol-has= (capacity), vol-of= (recorded cluster ID), lacks-requests,
-//     owned, prunable, vol-held, unrecorded, unbound, no-class= (the storage class error).
+//     too-large, stuck, owned, prunable, vol-held, unrecorded, unbound, no-class= (the storage class error).
 //   - Member: db=, used= (defaults to db), quota=, compacted, leader, learner, lag=, silent, unstarted,
 //     leaderless, https, other-url, index-full= (of 100), history-in= (keyspace ID), compacting.
 //
@@ -210,6 +216,8 @@ func (f fields) into(w *State) error {
 		w.DataComesFromRestore = true
 	case "class-missing":
 		w.StorageClassError = strings.Join(f.rest, " ")
+	case "no-fit":
+		w.ShrinkError = strings.Join(f.rest, " ")
 	case "begins-with":
 		w.Spec.BootstrapRestoreName = f.rest[0]
 	case "other-data":
@@ -254,6 +262,10 @@ func (f fields) into(w *State) error {
 			LiveKeyspaces:     strings.Fields(f.text("live", "")),
 			ListError:         f.text("error", ""), ClusterDeletedAt: f.ago("since", time.Minute),
 		}
+	case "no-pods":
+		clear(w.PodsByOrdinal)
+	case "only-first":
+		w.Members = w.Members[:1]
 	case "read-only":
 		w.IsReadOnly = true
 	case "held":
@@ -307,6 +319,7 @@ func (f fields) intoOrdinal(w *State, ordinal int) {
 			NodeDeleted: f.text("vol-node", "") == "gone", StorageClassDiffers: f.text("vol-class", "") == "other",
 			CapacityBytes: int64(f.number("vol-has", f.number("vol", 10))), UsesPeerTLS: f.has("https") != f.has("vol-differs"),
 			ClusterTokenDiffers: f.has("other-token"), RestoreHistoryIncomplete: f.has("lacks-requests"),
+			TooLarge: f.has("too-large"), ExpansionStuck: f.has("stuck"),
 			Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
 		}
 		if f.has("recorded") || f.has("unrecorded") {
