@@ -59,6 +59,9 @@ func redactValue(field string, value any) any {
 		}
 	case map[string]any:
 		delete(v, "managedFields")
+		if message, ok := v["message"].(string); ok && field == "terminated" {
+			v["message"] = dropPartialFirstLine(message)
+		}
 		for name := range v {
 			if isSensitiveField(field, v, name) {
 				v[name] = redactedPlaceholder

@@ -9,19 +9,27 @@ import (
 // redactedPlaceholder is the placeholder for redacted content.
 const redactedPlaceholder = "REMOVED"
 
-// loggedKeyPrefixPattern matches the prefixes, such as "key:", after which the server prints a quoted etcd key in
-// slow-request logs and in some errors.
-const loggedKeyPrefixPattern = `\b((?:key|range_end|attach|prefix):? ?)`
+const (
+	// keyIntroPattern matches the words after which the server and the operator quote an etcd key or a prefix. Wording
+	// that a release has used stays in this list, because the plugin also collects from older clusters.
+	// TestEveryFormattedKeyIsScrubbed checks the list against the source code.
+	keyIntroPattern = `\b((?:key|range_end|attach|prefix|prefix is|growth under|keys, such as)(?:: ?| ))`
+	// quotedPattern matches a quoted string, even if its closing quote was cut off.
+	quotedPattern = `"(?:[^"\\]|\\.)*(?:"|\\?$)`
+	// maxLogTailBytes is how much of a failed container's log the kubelet copies into the termination message.
+	maxLogTailBytes = 2048
+)
 
 var (
-	// quotedKeyPattern matches a quoted etcd key in the server's output, even if its closing quote was cut
-	// off.
-	quotedKeyPattern = regexp.MustCompile(loggedKeyPrefixPattern + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
+	// quotedKeyPattern matches a quoted etcd key, or a list of them.
+	quotedKeyPattern = regexp.MustCompile(keyIntroPattern + quotedPattern + `(?:, ` + quotedPattern + `)*`)
 	// escapedQuotedKeyPattern matches an etcd key in a message that was itself quoted, so that the key's
 	// quotes are escaped. The end of such a key is ambiguous, so the match extends to the end of the text.
-	escapedQuotedKeyPattern = regexp.MustCompile(`(?s)` + loggedKeyPrefixPattern + `\\+".*`)
-	// keyFieldPattern matches a field of a log line or an audit record that holds a key or a part of one.
-	keyFieldPattern   = regexp.MustCompile(`("(?:key|range-end|rangeEnd|prefix)":)"(?:[^"\\]|\\.)*(?:"|\\?$)`)
+	escapedQuotedKeyPattern = regexp.MustCompile(`(?s)` + keyIntroPattern + `\\+".*`)
+	// keyFieldPattern matches a field of a log line or an audit record that holds a key or a part of one. The name
+	// of a lock or an election is the prefix of its keys.
+	keyFieldPattern = regexp.MustCompile(
+		`("(?:key|range-end|rangeEnd|prefix)":|"details":\{"name":)` + quotedPattern)
 	jsonStringPattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
@@ -64,6 +72,17 @@ func scrubJSONString(literal string) string {
 	}
 	out, _ := json.Marshal(clean) // encoding a string cannot fail
 	return string(out)
+}
+
+// dropPartialFirstLine removes the first line of a termination message if the kubelet may have cut off its start.
+// Such a line can begin in the middle of a key, which no pattern recognizes.
+func dropPartialFirstLine(message string) string {
+	first, _, _ := strings.Cut(message, "\n")
+	isComplete := strings.HasPrefix(first, "{") && json.Valid([]byte(first))
+	if len(message) < maxLogTailBytes || isComplete {
+		return message
+	}
+	return redactedPlaceholder + message[len(first):]
 }
 
 // prefixSeriesPattern matches a line of metrics that has a key prefix as a label.
