@@ -14,7 +14,7 @@ spec:
     metadata:
       labels:
         {{- /* The chart's own labels win, because the selectors need them. */}}
-        {{- merge (include "metastore.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "metastore.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}

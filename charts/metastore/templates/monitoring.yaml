@@ -42,7 +42,7 @@ spec:
 {{- end }}
 {{- end }}
 {{- if .Values.monitoring.rules }}
-{{- range prepend .Values.monitoring.namespaces .Release.Namespace | uniq }}
+{{- range prepend (.Values.monitoring.namespaces | default list) .Release.Namespace | uniq }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

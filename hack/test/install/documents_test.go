@@ -156,7 +156,8 @@ var (
 func TestDocumentedNamesExist(t *testing.T) {
 	makefile := readMakefiles(t)
 	flags := readFile(t, "docs", "reference", "commands.md") + // generated from the binaries
-		"--server-side --force-conflicts --take-ownership --etcd-servers" // flags of kubectl, Helm and kube-apiserver
+		"--server-side --force-conflicts --take-ownership --etcd-servers " + // flags of kubectl, Helm and kube-apiserver
+		"--reuse-values --reset-then-reuse-values"
 	schemas := crdSchemas(t)
 	for page, content := range documents(t) {
 		for _, m := range span.FindAllStringSubmatch(fence.ReplaceAllString(content, ""), -1) {

@@ -1,0 +1,12 @@
+# Name of the cluster. Defaults to the release name.
+name: ""
+labels: {}
+annotations: {}
+
+# The MetaStoreCluster spec (see docs/reference/crds.md). The API server validates it.
+spec:
+  replicas: 3
+  engine: RocksDB
+  storage:
+    size: 10Gi
+  # networkPolicy: {}   # only members reach port 2380, see docs/operate/security.md
