@@ -9,6 +9,8 @@ RUN go mod download
 COPY Makefile LICENSE ./
 COPY hack hack
 ENV GOFLAGS=-trimpath
+# The files that all images have. COPY keeps the mode of a directory only below the one that it names.
+RUN cp -R hack/build/image base-root && mkdir -m 1777 base-root/tmp
 
 FROM source AS server-build
 COPY server/store/engine/rocksdb/include server/store/engine/rocksdb/include
@@ -28,8 +30,7 @@ COPY operator operator
 RUN make operator-image-files
 
 FROM scratch AS server
-COPY hack/build/image /
-COPY --from=source --chmod=1777 /tmp /tmp
+COPY --from=source /src/base-root /
 COPY --from=server-build /src/bin/metastore /metastore
 COPY --from=server-build /src/dist/licenses/metastore /licenses
 COPY --from=server-build /src/path /
@@ -38,15 +39,14 @@ ENTRYPOINT ["/metastore"]
 
 # Like etcd's image, this one runs as root and has no entrypoint.
 FROM scratch AS etcd
-COPY hack/build/image /
-COPY --from=source --chmod=1777 /tmp /tmp
+COPY --from=source /src/base-root /
 COPY --from=server-build /src/dist/licenses/metastore /licenses
 COPY --from=server-build /src/etcd-root /
 WORKDIR /var/lib/etcd
 CMD ["/usr/local/bin/etcd"]
 
 FROM scratch AS operator
-COPY hack/build/image /
+COPY --from=source /src/base-root /
 COPY --from=operator-build /src/bin/metastore-operator /metastore-operator
 COPY --from=operator-build /src/dist/licenses/metastore-operator /licenses
 USER 65532:65532

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -43,6 +44,22 @@ func TestReleaseDockerfileBuilds(t *testing.T) {
 	}
 	if dir := stages["etcd"].workdir; dir != "/var/lib/etcd" {
 		t.Errorf("the working directory is %s, not etcd's", dir)
+	}
+}
+
+func TestDockerfileImagesHaveWritableTmp(t *testing.T) {
+	t.Parallel()
+	// Leave out the stages that compile, and every instruction that needs them or the network.
+	slow := regexp.MustCompile(`(?m)^FROM .* AS \w+-build\n(.+\n)*|^(COPY --from=\w+-build|RUN go) .*`)
+	stages := buildStages(t, slow.ReplaceAllString(readFile(t, "Dockerfile"), ""))
+	for _, target := range []string{"server", "etcd", "operator"} {
+		info, err := os.Stat(filepath.Join(stages[target].root, "tmp"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if info.Mode() != os.ModeDir|os.ModeSticky|0o777 {
+			t.Errorf("/tmp of the image %s has the mode %v", target, info.Mode())
+		}
 	}
 }
 
@@ -103,9 +120,11 @@ func buildStages(t *testing.T, dockerfile string) map[string]*stage {
 func (s *stage) copy(t *testing.T, stages map[string]*stage, args []string) {
 	from := root
 	for ; strings.HasPrefix(args[0], "--"); args = args[1:] {
-		if name, ok := strings.CutPrefix(args[0], "--from="); ok {
-			from = stages[name].root
+		name, ok := strings.CutPrefix(args[0], "--from=")
+		if !ok {
+			t.Fatalf("this test does not support: COPY %s", args[0])
 		}
+		from = stages[name].root
 	}
 	sources, destination := args[:len(args)-1], args[len(args)-1]
 	target := filepath.Join(s.root, destination)
@@ -116,9 +135,6 @@ func (s *stage) copy(t *testing.T, stages map[string]*stage, args []string) {
 		target += "/"
 	}
 	for _, source := range sources {
-		if source == "/tmp" { // it belongs to the base image
-			continue
-		}
 		if ignored := strings.Fields(readFile(t, ".dockerignore")); from == root &&
 			slices.Contains(ignored, strings.Split(source, "/")[0]) {
 			t.Fatalf(".dockerignore excludes %s", source)
