@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -56,7 +57,11 @@ func (c *cluster) dialPod(ctx context.Context, address string) (net.Conn, error)
 		return nil, err
 	}
 	if !c.env.direct {
-		return c.env.forward(ctx, c.key.Namespace, name)
+		number, err := strconv.Atoi(port)
+		if err != nil {
+			return nil, err
+		}
+		return c.env.forwardTo(ctx, c.key.Namespace, name, number)
 	}
 	var pod corev1.Pod
 	if err := c.env.client.Get(ctx, client.ObjectKey{Namespace: c.key.Namespace, Name: name}, &pod); err != nil {

@@ -80,7 +80,7 @@ func (c *cluster) memberIDs(ctx context.Context) map[string]string {
 }
 
 // requireNodeAccess skips the spec unless the suite can stop nodes and run commands on them. It cannot on
-// kind, or on an existing cluster from KUBECONFIG.
+// an existing cluster from KUBECONFIG.
 func (e *environment) requireNodeAccess() {
 	GinkgoHelper()
 	if e.nodeScript == "" {

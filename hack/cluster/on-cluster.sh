@@ -36,6 +36,7 @@ address_of() {
     echo "$(kube get pod "$1" -o jsonpath='{.status.podIP}'):$port"
     return
   fi
+  : >"$work/forward-$1" # the loop below must not read the address of an earlier call
   "$KUBECTL" -n "$namespace" port-forward "pod/$1" ":$port" >"$work/forward-$1" 2>&1 &
   echo $! >>"$work/forwards"
   local line

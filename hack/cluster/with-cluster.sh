@@ -10,6 +10,7 @@
 #                OPERATOR_IMAGE.
 #   MORE_IMAGES  additional image archives to load
 #   KEEP=1       leaves the cluster running
+#   REACH        forward makes a run on the local cluster reach pods as it would on kind
 #   STORE        a server binary; the local control plane uses three members of it instead of etcd.
 #                After COMMAND exits, the members must have equal hashes and no alarms.
 #
@@ -70,18 +71,63 @@ kubeconfig_hint() {
   printf 'export KUBECONFIG=%q\n# To remove it: KUBECTL=%q %q delete %s\n' "$KUBECONFIG" "$KUBECTL" "$repo/hack/cluster/objects.sh" "$RUN_ID"
 }
 
-kind_up() {
-  KIND=$(command -v kind) || {
+# use_kind takes kind from PATH, unless it is older than 0.24. Those versions load only the first of
+# several image archives, and their Kubernetes is older than the operator supports.
+use_kind() {
+  local too_old='^kind v0\.(1?[0-9]|2[0-3])\.'
+  if ! KIND=$(command -v kind) || [[ $("$KIND" version) =~ $too_old ]]; then
     KIND=$cache/tools/kind
     hack/build/stage.sh 'tools: kind' go build -C hack/tools -o "$KIND" sigs.k8s.io/kind
-  }
+  fi
+}
+
+# All nodes share the inotify limits of one user. With the usual default of 128 instances, kubelets
+# and kube-proxies fail with "too many open files". The values are those that kind recommends:
+# https://kind.sigs.k8s.io/docs/user/known-issues/#pod-errors-due-to-too-many-open-files
+check_inotify_limits() {
+  local kernel instances watches
+  # The limits of this host do not apply to a daemon in a virtual machine.
+  kernel=$(timeout 10 docker info --format '{{.KernelVersion}}' 2>/dev/null) || kernel=
+  [[ -z $kernel || $kernel = "$(uname -r)" ]] || return 0
+  instances=$(cat /proc/sys/fs/inotify/max_user_instances 2>/dev/null) || return 0
+  watches=$(cat /proc/sys/fs/inotify/max_user_watches)
+  # The default for watches grows with the host's memory, so a lower value may be enough.
+  ((watches >= 524288)) ||
+    echo "warning: if pods fail with \"too many open files\", run: sudo sysctl fs.inotify.max_user_watches=524288" >&2
+  ((instances >= 512)) ||
+    die "$instances inotify instances are too few for five nodes; run: sudo sysctl fs.inotify.max_user_instances=512"
+}
+
+# kind's --wait covers only the control plane, and succeeds after a timeout. The e2e suite chooses its
+# nodes by their taints, which outlast the NotReady condition by a few seconds.
+await_kind_cluster() {
+  local names nodes taints deadline=$((SECONDS + 180))
+  names=$("$KIND" get nodes --name "$kind_name")
+  read -ra nodes <<<"${names//$'\n'/ }"
+  until taints=$("$KUBECTL" get nodes "${nodes[@]}" -o 'jsonpath={..taints[*].key}' 2>&1) &&
+    [[ $taints != *node.kubernetes.io/* ]]; do
+    ((SECONDS < deadline)) || { "$KUBECTL" get nodes,pods -A >&2; die "kind's nodes are not ready: $taints"; }
+    sleep 0.5
+  done
+  "$KUBECTL" wait --for=condition=Ready nodes --all --timeout=180s >/dev/null
+  # The Deployments are CoreDNS and the volume provisioner.
+  "$KUBECTL" wait --for=condition=Available deployments --all --all-namespaces --timeout=180s >/dev/null
+}
+
+# These commands do without --quiet, because it also suppresses kind's errors.
+kind_up() {
+  check_inotify_limits
+  use_kind
   use_kubectl_from_path
   export KUBECONFIG=$run_kubeconfig REACH=forward NODE_SH=$repo/hack/cluster/kind-node.sh
   started=1
-  hack/build/stage.sh 'kind: create the cluster' "$KIND" create cluster --quiet --name "$kind_name" --config hack/cluster/kind.yaml --kubeconfig "$KUBECONFIG" --wait 180s
+  hack/build/stage.sh 'kind: create the cluster' \
+    "$KIND" create cluster --name "$kind_name" --config hack/cluster/kind.yaml --kubeconfig "$KUBECONFIG"
   hack/build/stage.sh 'kind: load the images' "$KIND" load image-archive --name "$kind_name" "${images[@]}"
+  echo "waiting for the nodes, DNS and the volume provisioner"
+  await_kind_cluster
 }
-kind_down() { "$KIND" delete cluster --quiet --name "$kind_name" --kubeconfig "$KUBECONFIG"; }
+kind_down() { "$KIND" delete cluster --name "$kind_name" --kubeconfig "$KUBECONFIG"; }
 kind_hint() { printf 'export KUBECONFIG=%q\n# To remove it: %q delete cluster --name %s\n' "$KUBECONFIG" "$KIND" "$kind_name"; }
 
 local_up() {
@@ -92,7 +138,8 @@ local_up() {
   hack/cluster/kubernetes/cluster.sh up
   hack/cluster/kubernetes/cluster.sh load "${images[@]}"
   KUBECTL=$cache/kubernetes/assets/kubectl
-  export REACH=direct NODE_SH=$repo/hack/cluster/kubernetes/node.sh
+  [ "${REACH:-}" = forward ] || REACH=direct
+  export REACH NODE_SH=$repo/hack/cluster/kubernetes/node.sh
 }
 local_down() { hack/cluster/kubernetes/cluster.sh down; }
 local_hint() { echo "hack/cluster/kubernetes/cluster.sh kubectl get pods    (hack/cluster/kubernetes/cluster.sh down stops the cluster)"; }
