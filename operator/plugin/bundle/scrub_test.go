@@ -90,7 +90,8 @@ func TestEveryFormattedKeyIsScrubbed(t *testing.T) {
 		return true
 	}
 	for _, dir := range []string{"backup", "node", "raft", "rpc", "store", "../operator"} {
-		err := filepath.WalkDir(filepath.Join("../../../server", dir), func(path string, _ fs.DirEntry, err error) error {
+		dir = filepath.Join("../../../server", dir)
+		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			isTest := strings.HasSuffix(path, "_test.go") || strings.HasSuffix(filepath.Dir(path), "test")
 			if err != nil || isTest || filepath.Ext(path) != ".go" {
 				return err
