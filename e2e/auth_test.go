@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// expectAuthLifecycle enables authentication on a running cluster, changes the root password, scales down,
-// and disables authentication. Scaling down shows that the operator authenticates as root.
+// expectAuthLifecycle enables authentication on a running cluster, changes the root password, switches to JWT,
+// scales down, and disables authentication. Scaling down shows that the operator authenticates as root.
 func (c *cluster) expectAuthLifecycle(ctx context.Context) {
 	GinkgoHelper()
 	By("enabling authentication")
@@ -38,6 +38,8 @@ func (c *cluster) expectAuthLifecycle(ctx context.Context) {
 	Expect(c.tryPassword(ctx, "first")).NotTo(Succeed())
 	first.verifyWrites(ctx, c.rootClient("second"))
 	c.awaitAuthReady(ctx)
+
+	c.expectPodAdditions(ctx, "second")
 
 	By("scaling down")
 	c.scale(ctx, 1)

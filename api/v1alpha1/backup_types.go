@@ -150,6 +150,11 @@ type BackupSettings struct {
 	//
 	// +optional
 	Resources *MemberResources `json:"resources,omitempty"`
+
+	// Scheduling selects the nodes for the backup's Jobs, and for a schedule's archiver.
+	//
+	// +optional
+	Scheduling *JobScheduling `json:"scheduling,omitempty"`
 }
 
 // MetaStoreBackupSpec specifies what to back up, and how.

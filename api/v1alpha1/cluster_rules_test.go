@@ -17,6 +17,8 @@ type updateCase struct {
 
 func lines(l ...string) []string { return l }
 
+const volumeA = "podTemplate.spec.volumes: [{name: a, emptyDir: {}}]"
+
 var creations = []createCase{
 	{"smallest", nil, nil},
 	{"one replica", lines("replicas: 1"), nil},
@@ -39,6 +41,48 @@ var creations = []createCase{
 		"name of the service for another's keyspaces", lines("metadata.name: store-keyspaces"),
 		lines("metadata.name is store-keyspaces", "must not end in -keyspaces"),
 	},
+
+	{"inherited metadata", lines("inheritedMetadata: {labels: {example.org/team: a, app.kubernetes.io/version: v1}, annotations: {b: c d}}"), nil},
+	{"inherited label of the operator", lines("inheritedMetadata: {labels: {a: b, app.kubernetes.io/instance: x}}"),
+		lines("inheritedMetadata.labels has app.kubernetes.io/instance", "owns that key")},
+	{"inherited annotation of the operator", lines("inheritedMetadata: {annotations: {metastore.io/member-id: x}}"),
+		lines("inheritedMetadata.annotations has metastore.io/member-id")},
+	{"inherited key with a space", lines("inheritedMetadata: {labels: {cost center: x}}"), lines("labels has cost center; a key must be")},
+	{"inherited value with a space", lines("inheritedMetadata: {labels: {team: a b}}"), lines("labels.team", `"a b"`)},
+	{"inherited annotation with two slashes", lines("inheritedMetadata: {annotations: {a/b/c: x}}"), lines("annotations has a/b/c; a key")},
+
+	{"Service annotation with a space", lines("service: {annotations: {a b: x}}"), lines("service.annotations has a b; a key")},
+	{"Service annotation of the operator", lines("service: {annotations: {metastore.io/a: x}}"), lines("has metastore.io/a", "reserved")},
+	{"load balancer", lines("service: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8, '2001:db8::/32']}"), nil},
+	{"source range that is none", lines("service: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.1]}"),
+		lines("has 10.0.0.1; must be a CIDR")},
+	{"source ranges of a node port", lines("service: {type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}"),
+		lines("requires service.type LoadBalancer")},
+	{"address among the DNS names", lines("tls.client: {mode: Required, source: {selfSigned: {}}, extraDNSNames: [192.0.2.1]}"),
+		lines("has 192.0.2.1", "use extraIPAddresses")},
+	{"name among the addresses", lines("tls.client: {mode: Required, source: {selfSigned: {}}, extraIPAddresses: [a.org]}"),
+		lines("has a.org; must be an IP address")},
+	{"extra names in the user's certificate", lines("tls.client: {mode: Required, source: {secretRef: {name: a}}, extraDNSNames: [a.org]}"),
+		lines("add the names to it yourself")},
+
+	{"server flag as a variable", lines("podTemplate.spec.env: [{name: ETCD_FORCE_NEW_CLUSTER, value: 'true'}]"),
+		lines("env has ETCD_FORCE_NEW_CLUSTER", "spec.server.config")},
+	{"variable with two values", lines("podTemplate.spec.env: [{name: A, value: a, valueFrom: {fieldRef: {fieldPath: a}}}]"),
+		lines("variable A has value and valueFrom")},
+	{"volume of the operator", lines("podTemplate.spec.volumes: [{name: data, emptyDir: {}}]"), lines("volume name is data")},
+	{"volume without a source", lines("podTemplate.spec.volumes: [{name: a}]"), lines("volume a must have exactly one of")},
+	{"mount without a volume", lines("podTemplate.spec.volumeMounts: [{name: a, mountPath: /a}]"), lines("volumeMounts has a; must name")},
+	{"mount beside the operator's", lines(volumeA, "podTemplate.spec.volumeMounts: [{name: a, mountPath: /etc/metastore/jwt}]"), nil},
+	{"mount over the data", lines(volumeA, "podTemplate.spec.volumeMounts: [{name: a, mountPath: /var/lib/metastore/data}]"),
+		lines("has mountPath /var/lib/metastore/data")},
+	{"mount over the data by a detour", lines(volumeA, "podTemplate.spec.volumeMounts: [{name: a, mountPath: /a/../var/lib/metastore}]"),
+		lines("must be an absolute path")},
+	{"sidecar with the members' keys", lines("podTemplate.spec.sidecars: [{name: s, image: i, volumeMounts: [{name: tls, mountPath: /a}]}]"),
+		lines("sidecar s has volumeMounts that name none")},
+	{"probe without a handler", lines("podTemplate.spec.sidecars: [{name: s, image: i, livenessProbe: {}}]"), lines("exactly one of exec")},
+	{"probe of port 0", lines("podTemplate.spec.sidecars: [{name: s, image: i, readinessProbe: {httpGet: {port: 0}}}]"),
+		lines("httpGet.port is 0")},
+	{"sidecar with the server's name", lines("podTemplate.spec.sidecars: [{name: metastore, image: i}]"), lines("sidecar name is metastore")},
 
 	{"memory engine", lines("engine: Memory"), nil},
 	{"unknown engine", lines("engine: Bolt"), lines("spec.engine", `Unsupported value: "Bolt"`, `"Memory", "RocksDB"`)},

@@ -48,6 +48,9 @@ const (
 	// ConditionAuthReady is True when authentication is enabled as spec.auth requests and the root password
 	// matches the Secret. It is absent if authentication is neither enabled nor requested.
 	ConditionAuthReady = "AuthReady"
+	// ConditionExternalAccessSecured is False while clients outside the Kubernetes cluster can connect without
+	// authentication or without TLS. It does not affect Ready, and is absent for a Service of type ClusterIP.
+	ConditionExternalAccessSecured = "ExternalAccessSecured"
 	// ConditionConfigValid is False when the spec cannot be satisfied, for example if the cache is larger
 	// than the memory limit.
 	ConditionConfigValid = "ConfigValid"

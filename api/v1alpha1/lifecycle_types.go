@@ -22,7 +22,7 @@ type UpdateSpec struct {
 	Strategy UpdateStrategy `json:"strategy,omitempty"`
 
 	// MinReadySeconds is how long a restarted member must be ready before the next is restarted. Defaults to
-	// 0.
+	// 0, or to 30 if the pod template has sidecars.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 3600",messageExpression="'update.minReadySeconds is %s; must be between 0 and 3600'.format([self])"

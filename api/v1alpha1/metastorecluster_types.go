@@ -223,6 +223,18 @@ type MetaStoreClusterSpec struct {
 	//
 	// +optional
 	PodTemplate *PodTemplateOverlay `json:"podTemplate,omitempty"`
+
+	// Service customizes the client Service, for example to reach it from outside the Kubernetes cluster.
+	//
+	// +optional
+	Service *ServiceSpec `json:"service,omitempty"`
+
+	// InheritedMetadata is added to every object that the operator creates for the cluster, its keyspaces, and
+	// their backups and restores. A change causes a rolling restart. Existing Jobs, MetaStoreBackups and backup PVCs
+	// are not updated.
+	//
+	// +optional
+	InheritedMetadata *InheritedMetadata `json:"inheritedMetadata,omitempty"`
 }
 
 // StorageSpec describes the volume of each member.

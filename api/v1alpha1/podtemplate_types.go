@@ -15,7 +15,7 @@ const (
 )
 
 // PodTemplateOverlay is the customizable part of the members' pods. It excludes what correctness (command,
-// volumes, ports, probe endpoints) and security (non-root, read-only root file system, no capabilities)
+// data volume, ports, probe endpoints) and security (non-root, read-only root file system, no capabilities)
 // depend on.
 type PodTemplateOverlay struct {
 	// +optional
@@ -80,6 +80,9 @@ type PodMetadata struct {
 }
 
 // PodSpecOverlay holds the pod spec fields that users may set.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.volumeMounts) || self.volumeMounts.all(m, has(self.volumes) && self.volumes.exists(v, v.name == m.name))",messageExpression="'podTemplate.spec.volumeMounts has %s; must name one of podTemplate.spec.volumes'.format([self.volumeMounts.filter(m, !has(self.volumes) || !self.volumes.exists(v, v.name == m.name))[0].name])",fieldPath=".volumeMounts"
+// +kubebuilder:validation:XValidation:rule="!has(self.sidecars) || self.sidecars.all(s, !has(s.volumeMounts) || s.volumeMounts.all(m, has(self.volumes) && self.volumes.exists(v, v.name == m.name)))",messageExpression="'sidecar %s has volumeMounts that name none of podTemplate.spec.volumes; it can mount only those'.format([self.sidecars.filter(s, has(s.volumeMounts) && s.volumeMounts.exists(m, !has(self.volumes) || !self.volumes.exists(v, v.name == m.name)))[0].name])",fieldPath=".sidecars"
 type PodSpecOverlay struct {
 	// NodeSelector restricts members to nodes with these labels.
 	//
@@ -124,6 +127,39 @@ type PodSpecOverlay struct {
 	TerminationGracePeriodSeconds *int64 `json:"terminationGracePeriodSeconds,omitempty"`
 	// +optional
 	SecurityContext *PodSecurityOverlay `json:"securityContext,omitempty"`
+
+	// Env adds environment variables to the server's container. Jobs get only a literal GODEBUG. Set server flags in
+	// spec.server.config instead of ETCD_ or METASTORE_ variables.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=name
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:XValidation:rule="!self.name.matches('^((ETCD|METASTORE)_.*|POD_NAME|GOMEMLIMIT)$')",messageExpression="'podTemplate.spec.env has %s; the operator owns POD_NAME, GOMEMLIMIT and the prefixes ETCD_ and METASTORE_; set server flags in spec.server.config'.format([self.name])"
+	Env []EnvVar `json:"env,omitempty"`
+	// Volumes adds volumes to the members' pods.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=name
+	// +kubebuilder:validation:MaxItems=16
+	Volumes []Volume `json:"volumes,omitempty"`
+	// VolumeMounts mounts those volumes in the server's container.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=mountPath
+	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:items:XValidation:rule="!self.mountPath.matches('^/((var/lib/metastore|etc/metastore/(members|tls)|metastore)(/.*)?|var|var/lib|etc|etc/metastore)/?$')",messageExpression="'podTemplate.spec.volumeMounts has mountPath %s; must not be above or below /var/lib/metastore, /etc/metastore/members, /etc/metastore/tls or /metastore'.format([self.mountPath])"
+	VolumeMounts []VolumeMount `json:"volumeMounts,omitempty"`
+	// Sidecars adds containers to the members' pods, with the same security context as the server. They must keep
+	// running, because Services do not route to a pod with a failed container.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=name
+	// +kubebuilder:validation:MaxItems=4
+	Sidecars []Sidecar `json:"sidecars,omitempty"`
 }
 
 // PodSecurityOverlay sets the user, groups and SELinux label of the pods. Members cannot run as root.

@@ -196,3 +196,20 @@ const (
 	// their previous settings, and the rest of the spec still applies. Correct the key that the message names.
 	ReasonServerConfigRejected = "ServerConfigRejected"
 )
+
+// # ExternalAccessSecured
+//
+// These are reasons of the ExternalAccessSecured condition of a MetaStoreCluster.
+const (
+	// ReasonClientsAuthenticated means that clients need TLS, and a certificate or a password.
+	ReasonClientsAuthenticated = "ClientsAuthenticated"
+	// ReasonExposureDeferred means that the Service keeps the type ClusterIP until client TLS and authentication
+	// are in effect. If this lasts, see the conditions TLSReady, AuthReady and UpToDate.
+	ReasonExposureDeferred = "ExposureDeferred"
+	// ReasonClientsNotAuthenticated means that anyone who reaches the Service can read and modify all data. Require
+	// client TLS, and client certificates or spec.auth.
+	ReasonClientsNotAuthenticated = "ClientsNotAuthenticated"
+	// ReasonPlaintextAllowed means that passwords and data may cross the network unencrypted. Set
+	// spec.tls.client.mode to Required.
+	ReasonPlaintextAllowed = "PlaintextAllowed"
+)

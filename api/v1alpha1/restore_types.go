@@ -184,9 +184,9 @@ type MetaStoreRestoreSpec struct {
 	Scheduling *JobScheduling `json:"scheduling,omitempty"`
 }
 
-// JobScheduling selects the nodes for a Job's pod. It adds to the cluster's spec.podTemplate, which applies
-// if the cluster is in the same namespace. It has no service account, priority class or security context,
-// because permission to restore a keyspace must not grant the use of those.
+// JobScheduling selects the nodes for a Job's pod. It adds to the cluster's spec.podTemplate, where that
+// applies. It has no service account, priority class or security context, because permission to back up or
+// restore a keyspace must not grant the use of those.
 type JobScheduling struct {
 	// NodeSelector restricts the pod to nodes with these labels. It cannot override a label in the cluster's
 	// nodeSelector.

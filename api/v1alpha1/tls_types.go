@@ -58,6 +58,7 @@ const (
 // +kubebuilder:validation:XValidation:rule="self.mode == 'Disabled' || has(self.source)",messageExpression="'tls.client.mode is %s but tls.client.source is not set; set one of selfSigned, secretRef and certManager'.format([self.mode])"
 // +kubebuilder:validation:XValidation:rule="!has(self.operatorSecretRef) || has(self.source) && has(self.source.secretRef)",message="tls.client.operatorSecretRef is set but tls.client.source.secretRef is not; with another source the operator provides its own certificate"
 // +kubebuilder:validation:XValidation:rule="!has(self.clientCertificates) || self.clientCertificates != 'Required' || !has(self.source) || !has(self.source.secretRef) || has(self.operatorSecretRef)",message="tls.client.clientCertificates is Required with source.secretRef but tls.client.operatorSecretRef is not set; the operator is a client too and needs a certificate signed by the ca.crt of source.secretRef"
+// +kubebuilder:validation:XValidation:rule="!has(self.extraDNSNames) && !has(self.extraIPAddresses) || !has(self.source) || !has(self.source.secretRef)",message="tls.client.extraDNSNames or extraIPAddresses is set with source.secretRef; the operator does not issue that certificate, so add the names to it yourself"
 type ClientTLS struct {
 	// Mode is Disabled (plaintext only), Required (TLS only) or Permissive (both). It can be changed at any
 	// time; members pass through Permissive automatically. To avoid client errors, set Permissive first, then
@@ -76,6 +77,25 @@ type ClientTLS struct {
 	//
 	// +optional
 	ClientCertificates ClientCertificates `json:"clientCertificates,omitempty"`
+
+	// ExtraDNSNames are added to the members' certificate, for clients outside the Kubernetes cluster. Adding one
+	// restarts no member. Not allowed with source.secretRef.
+	//
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=253
+	// +kubebuilder:validation:items:XValidation:rule="self.matches('^([*][.])?([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?[.])*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')",messageExpression="'tls.client.extraDNSNames has %s; must be a lower-case DNS name such as store.example.org; use extraIPAddresses for addresses'.format([self])"
+	ExtraDNSNames []string `json:"extraDNSNames,omitempty"`
+
+	// ExtraIPAddresses are IPv4 or IPv6 addresses to add, like extraDNSNames.
+	//
+	// +optional
+	// +listType=set
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=45
+	// +kubebuilder:validation:items:XValidation:rule="isIP(self)",messageExpression="'tls.client.extraIPAddresses has %s; must be an IP address such as 192.0.2.1 or 2001:db8::1'.format([self])"
+	ExtraIPAddresses []string `json:"extraIPAddresses,omitempty"`
 
 	// OperatorSecretRef references a Secret with the operator's client certificate (tls.crt and tls.key).
 	// Allowed only with source.secretRef, and then required if clientCertificates is Required.

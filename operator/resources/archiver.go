@@ -138,7 +138,8 @@ func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 	members.ClusterID = "" // leave the cluster ID unset, so that archiving continues when a restore changes the ID
 	j := JobBuilder{
 		Image: a.Image, UIDPolicy: a.UIDPolicy, NodeArchitectures: a.NodeArchitectures, Resources: t.Resources,
-		Command: []string{"backup", "follow", ArchivePath(a.Schedule)},
+		Scheduling: t.Scheduling,
+		Command:    []string{"backup", "follow", ArchivePath(a.Schedule)},
 		PodFragment: DestinationFragment(t.Destination, "--to", AccessWrite).
 			Merge(members.PodFragment(t.ClusterRef.Name), options, EncryptionFragment(t.Encryption, true, false)),
 	}

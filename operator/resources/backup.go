@@ -252,6 +252,7 @@ func newBackupJobBuilder(
 	j := JobBuilder{
 		Namespace: b.Namespace, InstanceLabel: backupInstanceLabel(b.Namespace, &b.Spec),
 		ComponentLabel: ComponentBackup, Image: image, UIDPolicy: uidPolicy, NodeArchitectures: architectures,
+		Scheduling: b.Spec.Scheduling,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreBackup,
 			Name: b.Name, UID: b.UID, Controller: &yes, BlockOwnerDeletion: &yes,

@@ -50,12 +50,18 @@ func (b Builder) CertManagerCertificate(
 		list, _ := spec[field].([]any)
 		spec[field] = append(list, name)
 	}
+	if labels, annotations := inheritedMaps(b.cluster.Spec.InheritedMetadata); annotations != nil {
+		// Setting a map cannot fail, because secretTemplate is not set yet.
+		_ = unstructured.SetNestedStringMap(spec, labels, "secretTemplate", "labels")
+		_ = unstructured.SetNestedStringMap(spec, annotations, "secretTemplate", "annotations")
+	}
 	o := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	o.SetGroupVersionKind(CertManagerCertificateGVK)
 	meta := b.objectMeta(CertManagerCertificateName(b.cluster.Name, purpose))
 	o.SetName(meta.Name)
 	o.SetNamespace(meta.Namespace)
 	o.SetLabels(meta.Labels)
+	o.SetAnnotations(meta.Annotations)
 	o.SetOwnerReferences(meta.OwnerReferences)
 	return o
 }

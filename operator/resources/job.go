@@ -168,6 +168,7 @@ func (j JobBuilder) container() corev1.Container {
 		LivenessProbe:            jobProbe(),
 		ReadinessProbe:           jobProbe(),
 	}
+	c.Env = append(c.Env, jobEnvVars(j.PodOverlay)...)
 	if r := j.Resources; r != nil {
 		c.Resources = corev1.ResourceRequirements{Requests: r.Requests, Limits: r.Limits}
 		if limit, ok := r.Limits[corev1.ResourceMemory]; ok {

@@ -37,16 +37,13 @@ func MainContainerName(pod *corev1.PodSpec) string {
 }
 
 func (b Builder) memberPodSpec(replicas int) corev1.PodSpec {
-	user := v1alpha1.PodSpecOverlay{}
-	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
-		user = *t.Spec
-	}
+	user := PodSpecOverlay(&b.cluster.Spec)
 	no := false
 	grace := terminationGraceSeconds
 	if user.TerminationGracePeriodSeconds != nil {
 		grace = *user.TerminationGracePeriodSeconds
 	}
-	return corev1.PodSpec{
+	pod := corev1.PodSpec{
 		Containers:                    []corev1.Container{b.memberContainer()},
 		Volumes:                       b.memberVolumes(),
 		TerminationGracePeriodSeconds: &grace,
@@ -62,6 +59,8 @@ func (b Builder) memberPodSpec(replicas int) corev1.PodSpec {
 		ServiceAccountName:        user.ServiceAccountName,
 		ImagePullSecrets:          user.ImagePullSecrets,
 	}
+	addToMemberPod(&pod, user)
+	return pod
 }
 
 func (b Builder) memberContainer() corev1.Container {
@@ -79,9 +78,7 @@ func (b Builder) memberContainer() corev1.Container {
 		Ports:           b.containerPorts(),
 		VolumeMounts:    b.memberVolumeMounts(),
 		SecurityContext: containerSecurityContext(),
-		Lifecycle: &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{
-			Sleep: &corev1.SleepAction{Seconds: preStopSleepSeconds},
-		}},
+		Lifecycle:       sleepBeforeStop(preStopSleepSeconds),
 		// The liveness probe uses /livez, which checks only the local member and ignores quorum. A member
 		// that has lost quorum becomes unready but is not restarted, because a restart would not restore
 		// quorum.

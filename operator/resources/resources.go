@@ -155,13 +155,15 @@ func CommonLabels(cluster string) map[string]string {
 
 func (b Builder) objectMeta(name string) metav1.ObjectMeta {
 	yes := true
-	return metav1.ObjectMeta{
+	meta := metav1.ObjectMeta{
 		Name: name, Namespace: b.cluster.Namespace, Labels: CommonLabels(b.cluster.Name),
 		OwnerReferences: []metav1.OwnerReference{{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreCluster,
 			Name: b.cluster.Name, UID: b.cluster.UID, Controller: &yes, BlockOwnerDeletion: &yes,
 		}},
 	}
+	Inherit(&meta, b.cluster.Spec.InheritedMetadata)
+	return meta
 }
 
 // mergeMaps merges the user's labels or annotations with the operator's own. On a conflict, the operator's

@@ -23,12 +23,13 @@ var seed = []MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals:
 var planned = []string{
 	".keyspaces.allowedNamespaces", ".keyspaces.allowReplicas", ".replicaOf", ".keyspaces.limits",
 	".keyspaces.maxGroups", ".replicas", ".storage.autoGrow", ".tls", ".auth", ".repair", ".update", ".paused",
-	".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap",
+	".storage.allowShrink", ".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap",
 }
 
 // TestEveryFieldHasAnEffect changes each field of the full spec in turn, and expects the built objects to
 // change.
 func TestEveryFieldHasAnEffect(t *testing.T) {
+	full := customized
 	base := objects(t, builder(t, full()), 5, seed)
 	var walk func(path string, at func(*v1alpha1.MetaStoreCluster) reflect.Value)
 	walk = func(path string, at func(*v1alpha1.MetaStoreCluster) reflect.Value) {

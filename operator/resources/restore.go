@@ -190,6 +190,7 @@ func (b Builder) FirstMemberPVC(annotations map[string]string) *corev1.Persisten
 	pvc.Name = PVCName(b.cluster.Name, firstMemberOrdinal)
 	pvc.Namespace = b.cluster.Namespace
 	pvc.Annotations = mergeMaps(MissingArgoCDAnnotations(nil), annotations)
+	Inherit(&pvc, b.cluster.Spec.InheritedMetadata)
 	return &pvc
 }
 

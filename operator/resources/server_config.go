@@ -25,8 +25,17 @@ func (b Builder) WithServerConfig(settings serverconfig.Settings, others ...serv
 	return b
 }
 
-// ServerConfigID identifies the settings and the image, which together determine whether a server accepts them.
-func (b Builder) ServerConfigID() string { return b.serverConfig.Hash(b.memberImage) }
+// ServerConfigID identifies the settings and what else determines whether a server accepts them: its image, and the
+// environment and volumes from the pod template.
+func (b Builder) ServerConfigID() string {
+	inputs := describeServerInputs(PodSpecOverlay(&b.cluster.Spec))
+	return b.serverConfig.Hash(append(inputs, b.memberImage)...)
+}
+
+// MentionsOperatorFile reports whether a server's message names a file from the operator's ConfigMap or TLS Secret.
+func MentionsOperatorFile(message string) bool {
+	return strings.Contains(message, configMountPath+"/") || strings.Contains(message, tlsMountPath+"/")
+}
 
 // ServerConfigFromAnnotations returns the settings in AnnotationServerConfig, or nil if it is absent or malformed.
 func ServerConfigFromAnnotations(annotations map[string]string) serverconfig.Settings {

@@ -8,9 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// ClientService builds the Service that routes clients to ready members.
+// ClientService builds the Service that routes clients to ready members. It has a type only if the spec sets one,
+// so that the operator does not revert a type that was set on the Service itself.
 func (b Builder) ClientService() *corev1.Service {
-	return &corev1.Service{
+	s := &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
 		ObjectMeta: b.objectMeta(ClientServiceName(b.cluster.Name)),
 		Spec: corev1.ServiceSpec{
@@ -18,6 +19,12 @@ func (b Builder) ClientService() *corev1.Service {
 			Ports:    []corev1.ServicePort{servicePort("client", ClientPort)},
 		},
 	}
+	if user := b.cluster.Spec.Service; user != nil {
+		s.Annotations = mergeMaps(s.Annotations, toStringMap(user.Annotations))
+		s.Spec.Type = user.Type
+		s.Spec.LoadBalancerSourceRanges = user.LoadBalancerSourceRanges
+	}
+	return s
 }
 
 // PeerService builds the headless Service that gives each member its DNS name. It also publishes unready

@@ -18,7 +18,7 @@ func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 	n := int32(replicas)
 	meta := b.objectMeta(StatefulSetName(b.cluster.Name))
 	if len(b.nodeArchitectures) > 0 {
-		meta.Annotations = map[string]string{annotationArchitectures: strings.Join(b.nodeArchitectures, ",")}
+		metav1.SetMetaDataAnnotation(&meta, annotationArchitectures, strings.Join(b.nodeArchitectures, ","))
 	}
 	return &appsv1.StatefulSet{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"},
@@ -51,7 +51,7 @@ func (b Builder) pvcTemplate() corev1.PersistentVolumeClaim {
 	if b.clusterToken != "" {
 		annotations[AnnotationClusterToken] = b.clusterToken
 	}
-	return corev1.PersistentVolumeClaim{
+	pvc := corev1.PersistentVolumeClaim{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"},
 		ObjectMeta: metav1.ObjectMeta{Name: DataVolumeName, Labels: CommonLabels(b.cluster.Name), Annotations: annotations},
 		Spec: corev1.PersistentVolumeClaimSpec{
@@ -63,6 +63,8 @@ func (b Builder) pvcTemplate() corev1.PersistentVolumeClaim {
 			},
 		},
 	}
+	Inherit(&pvc, b.cluster.Spec.InheritedMetadata)
+	return pvc
 }
 
 func (b Builder) podAnnotations() map[string]string {
@@ -80,6 +82,9 @@ func (b Builder) podAnnotations() map[string]string {
 	if b.requiresAdminCert() {
 		own[AnnotationAdminCA] = "true"
 	}
+	if len(PodSpecOverlay(&b.cluster.Spec).Sidecars) > 0 {
+		own[annotationDefaultContainer] = MemberContainerName
+	}
 	return own
 }
 
@@ -88,11 +93,13 @@ func (b Builder) podTemplate(replicas int) corev1.PodTemplateSpec {
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Metadata != nil {
 		user = *t.Metadata
 	}
-	return corev1.PodTemplateSpec{
+	template := corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{
 			Labels:      mergeMaps(user.Labels, CommonLabels(b.cluster.Name)),
 			Annotations: mergeMaps(user.Annotations, b.podAnnotations()),
 		},
 		Spec: b.memberPodSpec(replicas),
 	}
+	Inherit(&template, b.cluster.Spec.InheritedMetadata)
+	return template
 }

@@ -2,6 +2,7 @@ package resources
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -34,24 +35,36 @@ func (e CertRole) PrivateKeyDataKey() string { return string(e) + ".key" }
 
 // ServerCertDNSNames returns the DNS names that the members' certificate for a role must have. They cover all
 // current and future members and, for the client port, also the Service and all keyspaces. Each is listed
-// with and without the DNS domain of the Kubernetes cluster. The client port's certificate also has
-// spec.keyspaces.defaultHosts, which may be IP addresses.
+// with and without the DNS domain of the Kubernetes cluster. The client port's certificate also has the extra
+// names in spec.tls.client and spec.keyspaces.defaultHosts, which may be IP addresses.
 func ServerCertDNSNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []string {
 	if e == RoleAdmin {
 		return nil
 	}
 	names := memberDNSNames(c, e, domain)
-	if e == RoleClient {
-		names = append(names, KeyspaceWildcardDNSNames(c, domain)...)
+	if e != RoleClient {
+		return names
 	}
-	if k := c.Spec.Keyspaces; e == RoleClient && k != nil {
-		for _, host := range k.DefaultHosts {
-			if !slices.Contains(names, host) {
-				names = append(names, host)
-			}
+	names = append(names, KeyspaceWildcardDNSNames(c, domain)...)
+	for _, host := range externalHosts(&c.Spec) {
+		if ip := net.ParseIP(host); ip != nil {
+			host = ip.String() // the form in which it is read back from the certificate
+		}
+		if !slices.Contains(names, host) {
+			names = append(names, host)
 		}
 	}
 	return names
+}
+
+func externalHosts(spec *v1alpha1.MetaStoreClusterSpec) (hosts []string) {
+	if k := spec.Keyspaces; k != nil {
+		hosts = k.DefaultHosts
+	}
+	if t := spec.TLS; t != nil && t.Client != nil {
+		hosts = slices.Concat(hosts, t.Client.ExtraDNSNames, t.Client.ExtraIPAddresses)
+	}
+	return hosts
 }
 
 // KeyspaceWildcardDNSNames returns the wildcard DNS names with which the client port's certificate covers all

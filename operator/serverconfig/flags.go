@@ -61,7 +61,6 @@ var flagByName = indexByName(
 		"peer-cert-allowed-hostname", "peer-skip-client-san-verification", "peer-transport-security"),
 	owned("it would lock out the operator or the probes; use spec.auth or spec.networkPolicy",
 		"client-cert-allowed-cn", "client-cert-allowed-hostname", "host-whitelist"),
-	owned("it needs files that the members' pods do not mount", "client-crl-file", "peer-crl-file", "auth-token"),
 	owned("members log to standard error, where Kubernetes collects it",
 		"log-outputs", "log-output", "enable-log-rotation", "log-rotation-config-json"),
 
@@ -72,7 +71,9 @@ var flagByName = indexByName(
 	limited("auth-token-ttl", atLeast(60)),
 	limited("grpc-keepalive-min-time", atMost(5*time.Second)),
 	limited("cipher-suites", checkCipherSuites),
-	limited("audit-log", checkAuditLog),
+	limited("auth-token", checkAuthToken),
+	// checkFiles requires the files that these flags name to be mounted.
+	passed("audit-log", "client-crl-file", "peer-crl-file"),
 	passed("audit-level", "audit-exempt", "redirect-clients", "slow-leader-transfer"),
 
 	// The server alone validates these flags.
@@ -143,14 +144,6 @@ func atMost(limit time.Duration) func(string, Settings) string {
 		}
 		return ""
 	}
-}
-
-// checkAuditLog refuses files. Nothing would rotate or collect one, and it could fill the data volume.
-func checkAuditLog(value string, _ Settings) string {
-	if value == "" || value == "stdout" || value == "stderr" {
-		return ""
-	}
-	return fmt.Sprintf("is %s; it must be stdout or stderr, where Kubernetes collects it", value)
 }
 
 var (

@@ -6,6 +6,7 @@
 package serverconfig
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -47,11 +48,11 @@ func FromSpec(spec *v1alpha1.MetaStoreClusterSpec) Settings {
 	return s
 }
 
-// Validate returns an error that names every setting that must not reach a member.
-func (s Settings) Validate() error {
+// Validate returns an error that names every setting that must not reach a member with this pod template.
+func (s Settings) Validate(pod v1alpha1.PodSpecOverlay) error {
 	var problems []string
 	for _, name := range s.names() {
-		if problem := s.check(name); problem != "" {
+		if problem := cmp.Or(s.check(name), checkFiles(canonicalName(name), s[name], pod)); problem != "" {
 			problems = append(problems, fmt.Sprintf("spec.server.config: %.64q %s", name, problem))
 		}
 	}

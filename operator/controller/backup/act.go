@@ -11,7 +11,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
@@ -71,20 +70,20 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 		return kube.SetFinalizer(ctx, r.Client, b, v1alpha1.FinalizerArtifact, a == backup.AddFinalizer)
 	case backup.CreateDestinationPVC:
 		pvc := resources.NewDestinationPVC(b.Namespace, b.Spec.Destination.PVC)
-		return staleIfAlreadyExists(r.Client.Create(ctx, pvc, client.FieldOwner(resources.FieldManager)))
+		return staleIfAlreadyExists(kube.CreateForBackup(ctx, r.Client, r.APIReader, pvc, &b.Spec))
 	case backup.StartBackupJob, backup.StartVerifyJob:
 		if err := r.checkCachedBackupIsCurrent(ctx, b); err != nil {
 			return err
 		}
 		remainingSeconds := int64(o.plannerState.CreatedAt.Add(o.plannerState.ActiveDeadline).Sub(o.plannerState.Now) / time.Second)
 		job := r.newBackupJob(o, max(1, remainingSeconds))
-		if err := r.createJob(ctx, job); err != nil {
+		if err := r.createJob(ctx, b, job); err != nil {
 			return err
 		}
 		o.backupJob = job
 		return nil
 	case backup.StartArtifactDeleteJob:
-		return r.createJob(ctx, resources.NewBackupDeletionJob(b, o.cluster, o.jobImage, r.UIDPolicy,
+		return r.createJob(ctx, b, resources.NewBackupDeletionJob(b, o.cluster, o.jobImage, r.UIDPolicy,
 			resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.plannerState.MayHavePartialOutput))
 	case backup.RemoveBackupJob:
 		return r.jobs().Delete(ctx, o.backupJob)
@@ -136,7 +135,10 @@ func maxAppliedIndex(c *v1alpha1.MetaStoreCluster) (index int64) {
 	return index
 }
 
-func (r *Reconciler) createJob(ctx context.Context, job *batchv1.Job) error {
+func (r *Reconciler) createJob(ctx context.Context, b *v1alpha1.MetaStoreBackup, job *batchv1.Job) error {
+	if err := kube.InheritFromBackupSource(ctx, r.APIReader, job, &b.Spec); err != nil {
+		return err
+	}
 	return staleIfAlreadyExists(r.jobs().Start(ctx, job))
 }
 

@@ -102,7 +102,7 @@ func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan
 		return r.removeQuorumRecoveryApproval(ctx, o)
 	case plan.ExpandPVC, plan.CancelPVCExpansion,
 		plan.RecordMemberIDOnPVC, plan.DeletePVC, plan.StartQuorumRecovery, plan.EndQuorumRecovery,
-		plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.ProtectPVCFromPruning,
+		plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.ProtectPVCFromPruning, plan.UpdatePVCMetadata,
 		plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.MarkVolumeExpansionFailed:
 		return r.executePVCStep(ctx, o, s)
 	}

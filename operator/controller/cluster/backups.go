@@ -196,14 +196,15 @@ func (r *Reconciler) createBackup(ctx context.Context, o *observedCluster, name 
 		purpose = backupPurposePreUpdate
 		settings = o.cluster.Spec.Update.PreUpdateBackup
 	}
-	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
+	b := &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.cluster.Namespace, Name: name,
 			Labels:      map[string]string{v1alpha1.LabelPurpose: purpose},
 			Annotations: map[string]string{annotationWriteFingerprint: o.memberResponses.WriteFingerprint()},
 		},
 		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: o.cluster.Name}, BackupSettings: *settings.DeepCopy()},
-	}, client.FieldOwner(resources.FieldManager))
+	}
+	err := kube.CreateForBackup(ctx, r.Client, r.APIReader, b, &b.Spec)
 	if apierrors.IsAlreadyExists(err) {
 		// Either the cache does not show the backup from an earlier reconcile yet, or someone else has taken
 		// its name.

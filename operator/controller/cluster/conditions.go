@@ -27,38 +27,25 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	set(v1alpha1.ConditionAllMembersReady, members)
 	set(v1alpha1.ConditionUpToDate, upToDate)
 	set(v1alpha1.ConditionConfigValid, o.configValidCondition())
-	if v, ok := o.membersSpreadCondition(); ok {
-		set(v1alpha1.ConditionMembersSpread, v)
-	} else {
-		meta.RemoveStatusCondition(&all, v1alpha1.ConditionMembersSpread)
+	// setOrRemove returns a setter for a condition that is absent unless ok.
+	setOrRemove := func(conditionType string) func(metav1.Condition, bool) {
+		return func(c metav1.Condition, ok bool) {
+			if ok {
+				set(conditionType, c)
+			} else {
+				meta.RemoveStatusCondition(&all, conditionType)
+			}
+		}
 	}
-	if v, ok := o.tlsReadyCondition(); ok {
-		set(v1alpha1.ConditionTLSReady, v)
-	} else {
-		meta.RemoveStatusCondition(&all, v1alpha1.ConditionTLSReady)
-	}
+	setOrRemove(v1alpha1.ConditionMembersSpread)(o.membersSpreadCondition())
+	setOrRemove(v1alpha1.ConditionTLSReady)(o.tlsReadyCondition())
 	set(v1alpha1.ConditionStorageHealthy, o.storageHealthyCondition())
 	o.quotaPressure.SetCondition(&all, o.cluster, o.now)
-	if v, ok := o.networkPolicyReadyCondition(); ok {
-		set(v1alpha1.ConditionNetworkPolicyReady, v)
-	} else {
-		meta.RemoveStatusCondition(&all, v1alpha1.ConditionNetworkPolicyReady)
-	}
-	if v, ok := r.keyspacesReadyCondition(o); ok {
-		set(v1alpha1.ConditionKeyspacesReady, v)
-	} else {
-		meta.RemoveStatusCondition(&all, v1alpha1.ConditionKeyspacesReady)
-	}
-	if v, ok := o.authReadyCondition(); ok {
-		set(v1alpha1.ConditionAuthReady, v)
-	} else {
-		meta.RemoveStatusCondition(&all, v1alpha1.ConditionAuthReady)
-	}
-	if v, ok := o.backupCurrentCondition(); ok {
-		set(v1alpha1.ConditionBackupCurrent, v)
-	} else {
-		meta.RemoveStatusCondition(&all, v1alpha1.ConditionBackupCurrent)
-	}
+	setOrRemove(v1alpha1.ConditionNetworkPolicyReady)(o.networkPolicyReadyCondition())
+	setOrRemove(v1alpha1.ConditionKeyspacesReady)(r.keyspacesReadyCondition(o))
+	setOrRemove(v1alpha1.ConditionAuthReady)(o.authReadyCondition())
+	setOrRemove(v1alpha1.ConditionExternalAccessSecured)(o.externalAccessCondition())
+	setOrRemove(v1alpha1.ConditionBackupCurrent)(o.backupCurrentCondition())
 	ready := o.readyCondition(d, actErr, available, members, upToDate)
 	o.replica.SetCondition(&all, o.now)
 	replication := o.replica.Report()

@@ -15,7 +15,7 @@ import (
 func shouldEmitEvent(d plan.Decision) bool {
 	switch d.Step.Action {
 	case plan.ApplyObject, plan.ApplyMemberConfigMap, plan.DeleteStatefulSetKeepPods, plan.RecordMemberIDOnPVC,
-		plan.AddPodFinalizer, plan.RemovePodFinalizer,
+		plan.AddPodFinalizer, plan.RemovePodFinalizer, plan.UpdatePVCMetadata,
 		plan.ProtectPVCFromPruning, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.AddPVCFinalizer,
 		plan.RemovePVCFinalizer, plan.AddClusterFinalizer,
 		plan.MarkRestoreStopped, plan.RemoveRecoveryApproval:

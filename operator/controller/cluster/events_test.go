@@ -23,7 +23,7 @@ func TestPersistentRejectionStalls(t *testing.T) {
 				Step: plan.Step{Action: action}, Operation: v1alpha1.OperationScaleOut, MemberOrdinal: 2,
 			}, "unhealthy cluster")
 			o.cluster.Status.Operation = o.operationStatus(d, nil)
-			if _, message, stalled := o.stalledConditionReason(d, nil); stalled != (elapsed == limit) {
+			if _, message, stalled := o.stalledConditionReason(d); stalled != (elapsed == limit) {
 				t.Errorf("%s after %s: stalled is %v: %s", action, elapsed, stalled, message)
 			}
 		}
@@ -39,7 +39,7 @@ func TestCertificateThatIsNeverIssuedStalls(t *testing.T) {
 				CertIssuanceDeadline: deadline,
 			}}}
 		d := plan.Next(o.plannerState)
-		if _, _, stalled := o.stalledConditionReason(d, nil); d.Reason != v1alpha1.ReasonCertificatesMissing ||
+		if _, _, stalled := o.stalledConditionReason(d); d.Reason != v1alpha1.ReasonCertificatesMissing ||
 			stalled != now.Equal(deadline) {
 			t.Errorf("%s before the deadline: stalled is %v: %+v", deadline.Sub(now), stalled, d)
 		}

@@ -55,6 +55,7 @@ type observedCluster struct {
 	auth            authState
 	networkPolicy   networkPolicyState
 	keyspaceDNS     keyspaceDNSState
+	externalAccess  externalAccessState
 	upgrade         upgradeState
 	replica         replica.Store
 	quotaPressure   quota.Pressure

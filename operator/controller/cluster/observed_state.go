@@ -65,7 +65,6 @@ func toPlannerPod(p *corev1.Pod) plan.Pod {
 		f.StartedAt = s.State.Running.StartedAt.Time
 	} else if s != nil {
 		f.ExitCode = containerExitCode(s)
-		f.StartError = containerStartProblem(p, s)
 	}
 	return f
 }
@@ -75,23 +74,6 @@ func toPlannerPod(p *corev1.Pod) plan.Pod {
 func podWasReady(p *corev1.Pod, ready *corev1.PodCondition) bool {
 	scheduled := kube.PodCondition(p, corev1.PodScheduled)
 	return scheduled != nil && ready.LastTransitionTime.Sub(scheduled.LastTransitionTime.Time) > kubeletSyncDelay
-}
-
-// containerStartProblem explains what the user must fix before the kubelet can start the server, or returns
-// "".
-func containerStartProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
-	if s.State.Waiting == nil {
-		return ""
-	}
-	switch s.State.Waiting.Reason {
-	case "ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull":
-		return fmt.Sprintf("pod %s cannot pull its image %s; set spec.version or spec.image to an existing image, or provide "+
-			"registry credentials (spec.podTemplate.spec.imagePullSecrets)",
-			p.Name, p.Spec.Containers[0].Image)
-	case "CreateContainerConfigError", "CreateContainerError":
-		return fmt.Sprintf("the container of pod %s cannot be created: %s", p.Name, s.State.Waiting.Message)
-	}
-	return ""
 }
 
 func serverContainerStatus(p *corev1.Pod) *corev1.ContainerStatus {

@@ -48,6 +48,10 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 		if err := r.fillNodeState(ctx, o.now, p.Spec.NodeName, &f); err != nil {
 			return fmt.Errorf("get node %s: %w", p.Spec.NodeName, err)
 		}
+		var err error
+		if f.StartError, err = r.podStartProblem(ctx, p); err != nil {
+			return err
+		}
 		w.PodsByOrdinal[ordinal] = f
 	}
 	for ordinal, pvc := range o.pvcsByOrdinal {
@@ -66,6 +70,7 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 			}
 		}
 		f.TooLarge = o.isTooLarge(pvc, f.Unbound)
+		f.InheritedMetadataDiffers = resources.InheritedMetadataDiffers(pvc, c.Spec.InheritedMetadata)
 		f.OwnedByCluster = pvcOwnedByCluster(pvc, c)
 		f.HasFinalizer = memberpvc.HasBackupFinalizer(pvc)
 		f.MissingOperatorMetadata = len(resources.MissingArgoCDAnnotations(pvc.Annotations))+len(missingSelectorLabels(c, pvc)) > 0
@@ -103,6 +108,10 @@ func toPlannerRepairPolicy(s *v1alpha1.RepairSpec) plan.RepairPolicy {
 	return r
 }
 
+// minReadySecondsWithSidecars is the default of spec.update.minReadySeconds for pods with sidecars. A container
+// without a probe is ready as soon as it starts, so the rollout has to wait to see it fail.
+const minReadySecondsWithSidecars = 30
+
 // toPlannerSpec converts the spec to the planner's input.
 func toPlannerSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 	f := plan.Spec{
@@ -110,10 +119,15 @@ func toPlannerSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 		Paused: s.Paused, Hibernated: s.Hibernated,
 		Repair: toPlannerRepairPolicy(s.Repair),
 	}
+	var minReadySeconds int32
+	if len(resources.PodSpecOverlay(s).Sidecars) > 0 {
+		minReadySeconds = minReadySecondsWithSidecars
+	}
 	if u := s.Update; u != nil {
 		f.UsesOnDeleteStrategy = u.Strategy == v1alpha1.UpdateOnDelete
-		f.MinReadyDuration = time.Duration(ptr.Deref(u.MinReadySeconds, 0)) * time.Second
+		minReadySeconds = ptr.Deref(u.MinReadySeconds, minReadySeconds)
 	}
+	f.MinReadyDuration = time.Duration(minReadySeconds) * time.Second
 	return f
 }
 
@@ -191,7 +205,7 @@ func (r *Reconciler) compareDesiredAndLiveObjects(ctx context.Context, o *observ
 	if err != nil {
 		return err
 	}
-	r.queueApplyIfChanged(o, "Service/", kube.WithContentHashAnnotation(b.ClientService()), clients)
+	r.queueApplyIfChanged(o, "Service/", kube.WithContentHashAnnotation(o.desiredClientService(b, clients)), clients)
 	if err := r.diffDisruptionBudget(ctx, o); err != nil {
 		return err
 	}

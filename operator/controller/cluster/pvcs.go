@@ -108,6 +108,11 @@ func (r *Reconciler) executePVCStep(ctx context.Context, o *observedCluster, s p
 		return r.patchPVC(ctx, pvc, map[string]any{"metadata": map[string]any{
 			"annotations": resources.MissingArgoCDAnnotations(pvc.Annotations), "labels": missingSelectorLabels(o.cluster, pvc),
 		}})
+	case s.Action == plan.UpdatePVCMetadata:
+		updated := pvc.DeepCopy()
+		resources.UpdateInheritedMetadata(updated, o.cluster.Spec.InheritedMetadata)
+		patch := client.MergeFromWithOptions(pvc, client.MergeFromWithOptimisticLock{})
+		return client.IgnoreNotFound(r.Client.Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager)))
 	case s.Action == plan.AddPVCFinalizer || s.Action == plan.RemovePVCFinalizer:
 		return r.patchPVC(ctx, pvc, finalizerPatch(pvc, v1alpha1.FinalizerBackup, s.Action == plan.AddPVCFinalizer))
 	case s.Action == plan.MarkVolumeExpansionFailed:

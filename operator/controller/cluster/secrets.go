@@ -3,10 +3,12 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
@@ -72,17 +74,19 @@ func (r *Reconciler) getManagedSecret(
 	return nil, "", nil
 }
 
-// queueSecretLabelRepair queues a Secret to be reapplied if someone has changed the labels that the operator
-// set. It leaves the data as it is; an update of the data that is queued later in the same reconcile takes
+// queueSecretLabelRepair queues a Secret to be reapplied if its labels or inherited annotations are out of
+// date. It leaves the data as it is; an update of the data that is queued later in the same reconcile takes
 // precedence.
 func (r *Reconciler) queueSecretLabelRepair(o *observedCluster, s *corev1.Secret) {
 	data, annotations := kube.OperatorOwnedSecretContent(s)
 	desired := r.newResourceBuilder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
-	// queueSecretForApply copies the owner references from the existing Secret.
 	desired.Annotations = annotations
+	resources.UpdateInheritedMetadata(desired, o.cluster.Spec.InheritedMetadata)
+	// queueSecretForApply copies the owner references from the existing Secret.
 	desired.OwnerReferences = nil
 	o.ownerRefsBySecretName[s.Name] = s.OwnerReferences
-	if kube.FirstUnownedFieldPath(desired, s) != "" {
+	labelsDiffer := !labels.SelectorFromValidatedSet(desired.Labels).Matches(labels.Set(s.Labels))
+	if kube.FirstUnownedFieldPath(desired, s) != "" || !maps.Equal(desired.Annotations, annotations) || labelsDiffer {
 		o.queueSecretForApply(desired)
 	}
 }

@@ -53,7 +53,7 @@ func (r *Reconciler) fillServerConfigState(o *observedCluster) {
 	s.accepted = o.acceptedServerConfig(wanted)
 	s.template = wanted
 	s.inUse = append(o.serverConfigsOfPods(), s.accepted)
-	if err := wanted.Validate(); err != nil {
+	if err := wanted.Validate(resources.PodSpecOverlay(&o.cluster.Spec)); err != nil {
 		s.template = s.accepted
 		o.plannerState.ServerConfigError = err.Error()
 		return
@@ -132,7 +132,7 @@ func invalidFlagMessage(p *corev1.Pod) string {
 		log = log[i+len(prefix):]
 	}
 	// The kubelet may mount a stale ConfigMap or Secret at first, which says nothing about the settings.
-	if strings.Contains(log, "no such file or directory") && strings.Contains(log, "/etc/metastore/") {
+	if strings.Contains(log, "no such file or directory") && resources.MentionsOperatorFile(log) {
 		return ""
 	}
 	return cmp.Or(strings.Join(strings.Fields(log), " "), fmt.Sprintf("exit code %d", exitCodeInvalidFlag))

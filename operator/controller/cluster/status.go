@@ -42,7 +42,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedCluster, d pla
 }
 
 // emitWarningEvents emits a warning event when a cluster becomes stalled, when its quota is lowered below the
-// spec's, and when its NetworkPolicy needs manual intervention.
+// spec's, when its NetworkPolicy needs manual intervention, and when it is exposed without protection.
 func (r *Reconciler) emitWarningEvents(o *observedCluster, updated *v1alpha1.MetaStoreCluster) {
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionStalled)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
@@ -58,6 +58,11 @@ func (r *Reconciler) emitWarningEvents(o *observedCluster, updated *v1alpha1.Met
 	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
 	if kube.HasNewReason(previous, current) && current.Reason == v1alpha1.ReasonNetworkPolicyMissing {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "ApplyObject", "%s", current.Message)
+	}
+	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionExternalAccessSecured)
+	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionExternalAccessSecured)
+	if kube.HasNewReason(previous, current) && current.Status == metav1.ConditionFalse {
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Expose", "%s", current.Message)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/pki"
@@ -180,7 +181,9 @@ func (r *Reconciler) buildMountedTLSSecret(o *observedCluster, certs map[resourc
 		annotations[certUpdatedAtAnnotationPrefix+string(e)] = p.ChangedAt.UTC().Format(time.RFC3339)
 	}
 	s := r.newResourceBuilder(o).Secret(o.tls.mountedSecretName, corev1.SecretTypeOpaque, data, secretResourceVersion(o.tls.mountedSecret))
-	s.Annotations = annotations
+	for name, value := range annotations {
+		metav1.SetMetaDataAnnotation(&s.ObjectMeta, name, value)
+	}
 	return s
 }
 

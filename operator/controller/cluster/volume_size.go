@@ -158,5 +158,6 @@ func (o *observedCluster) claimTemplateDiffers() bool {
 		return false
 	}
 	sizeDiffers := t.Spec.Resources.Requests.Storage().Cmp(o.clusterWithExpandedStorage.Spec.Storage.Size) != 0
-	return sizeDiffers || o.storageClassDiffers(t.Spec.StorageClassName)
+	metadataDiffers := resources.InheritedMetadataDiffers(t, o.cluster.Spec.InheritedMetadata)
+	return sizeDiffers || metadataDiffers || o.storageClassDiffers(t.Spec.StorageClassName)
 }

@@ -32,6 +32,8 @@ const (
 	probeInterval = 100 * time.Millisecond
 	// missingTag is the tag of images that cannot be pulled.
 	missingTag = ":missing"
+	// crashingTag is the tag of images whose sidecars keep exiting.
+	crashingTag = ":crashing"
 	// classResizeOnRestart is a storage class whose file systems are expanded only for a new pod.
 	classResizeOnRestart = "grows-unused"
 	// classResizeOffline is a storage class whose volumes are expanded only while no pod uses them.
@@ -298,6 +300,11 @@ func (k *kubelet) reportStatusWithLog(
 	pod.Status.PodIP = podIP(pod.Name)
 	pod.Status.PodIPs = []corev1.PodIP{{IP: pod.Status.PodIP}}
 	pod.Status.ContainerStatuses = []corev1.ContainerStatus{status}
+	for _, c := range pod.Spec.Containers[1:] {
+		sidecar := sidecarStatus(c)
+		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses, sidecar)
+		ready = ready && sidecar.Ready
+	}
 	if pod.Status.StartTime == nil {
 		pod.Status.StartTime = &now
 	}
@@ -312,6 +319,21 @@ func (k *kubelet) reportStatusWithLog(
 		c.Status, c.LastTransitionTime = want, now
 	}
 	return k.patchStatus(ctx, old, pod)
+}
+
+func sidecarStatus(c corev1.Container) corev1.ContainerStatus {
+	s := corev1.ContainerStatus{Name: c.Name, Image: "test", ImageID: "test"}
+	switch {
+	case strings.HasSuffix(c.Image, missingTag):
+		s.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}
+	case strings.HasSuffix(c.Image, crashingTag):
+		s.State.Waiting = &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}
+		s.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 3, Reason: "Error"}
+	default:
+		s.State.Running = &corev1.ContainerStateRunning{}
+		s.Ready = true
+	}
+	return s
 }
 
 // patchStatus writes the pod's status if it differs from that of old.

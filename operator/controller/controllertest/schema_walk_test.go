@@ -79,7 +79,11 @@ func withValue(node any, s *crdSchema, path []string, value any) any {
 	}
 	name, child := path[0], childrenOf(s)[path[0]]
 	if name == anyItem {
-		return []any{withValue(nil, &child, path[1:], value)}
+		var item any
+		if items, _ := node.([]any); len(items) > 0 {
+			item = items[0]
+		}
+		return []any{withValue(item, &child, path[1:], value)}
 	}
 	object, ok := node.(map[string]any)
 	if !ok {
@@ -111,6 +115,8 @@ func validValue(name string, s *crdSchema) any {
 	switch text, ok := examples[name]; {
 	case ok && s.Type == "object":
 		return parseYAML(text)
+	case ok && s.Type == "array":
+		return []any{parseYAML(text)}
 	case s.Type == "object":
 		object := map[string]any{}
 		for _, required := range s.Required {
@@ -139,7 +145,8 @@ func parseYAML(text string) (object map[string]any) {
 	return object
 }
 
-// examples holds valid values for the schema objects that are invalid if only their required fields are set.
+// examples holds valid values for the schema objects that are invalid if only their required fields are set. For
+// a list, the value is its item.
 var examples = map[string]string{
 	"destination":      "{pvc: {claimName: backups}}",
 	"preRestoreBackup": "{pvc: {claimName: backups}}",
@@ -148,6 +155,9 @@ var examples = map[string]string{
 	"rocksdb":          "{profile: Custom}",
 	"retention":        "{keepLast: 1}",
 	"autoCompaction":   "{mode: Periodic, retention: 1h}",
+	"httpGet":          "{port: 80}",
+	"volumes":          "{name: x, emptyDir: {}}",
+	"volumeMounts":     "{name: x, mountPath: /x}",
 	"until":            "{time: latest}",
 	"replicaOf":        "{endpoints: ['http://etcd.test:2379']}",
 }
@@ -160,6 +170,11 @@ var siblings = map[string]string{
 	"operatorSecretRef":  "{source: {secretRef: {name: tls}}}",
 	"urlSecretRef":       "{url: null}",
 	"kmsKeyID":           "{serverSideEncryption: 'aws:kms'}",
+	"sidecars":           "{volumes: [{name: x, emptyDir: {}}]}",
+	"volumeMounts":       "{volumes: [{name: x, emptyDir: {}}]}",
+	"secret":             "{emptyDir: null}",
+	"configMap":          "{emptyDir: null}",
+	"csi":                "{emptyDir: null}",
 	"keyspaceRef":        "{clusterRef: null}",
 	"rocksdb":            "{engine: RocksDB}",
 	"selector":           "{from: Selector}",

@@ -26,9 +26,9 @@ var _ = Describe("A volume size", func() {
 		old := f.memberIDs()["x-2"]
 		f.wipe("x-2")
 		Eventually(f.memberIDs).WithTimeout(waitTimeout).Should(HaveKeyWithValue("x-2", Not(BeElementOf(old, ""))))
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "1.0.1" })
+		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "1.4.1" })
 		Eventually(f.pods).WithTimeout(waitTimeout).Should(And(HaveLen(3), HaveEach(
-			HaveField("Spec.Containers", ContainElement(HaveField("Image", HaveSuffix(":1.0.1")))))))
+			HaveField("Spec.Containers", ContainElement(HaveField("Image", HaveSuffix(":1.4.1")))))))
 
 		f.resize("1Gi")
 		f.awaitReady()

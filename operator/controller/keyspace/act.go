@@ -114,6 +114,7 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observedKeyspace) error
 		}
 		updated := o.credentialsSecret.DeepCopy()
 		updated.Data = o.desiredCredentials.MergeIntoSecretData(updated.Data)
+		resources.UpdateInheritedMetadata(updated, o.cluster.Spec.InheritedMetadata)
 		if adopt {
 			updated.OwnerReferences = append(updated.OwnerReferences, controllerOwnerRef(o.keyspaceObject))
 		}
@@ -145,6 +146,7 @@ func newSecret(o *observedKeyspace) *corev1.Secret {
 		},
 		Type: corev1.SecretTypeOpaque, Data: o.desiredCredentials.MergeIntoSecretData(nil),
 	}
+	resources.Inherit(s, o.cluster.Spec.InheritedMetadata)
 	if o.secretNeedsFinalizer() {
 		s.Finalizers = []string{v1alpha1.FinalizerKeyspace}
 	}

@@ -22,7 +22,7 @@ func TestFailedWritesOfASecretDoNotCount(t *testing.T) {
 	r := &Reconciler{Client: fake.NewClientBuilder().WithScheme(runtime.NewScheme()).WithInterceptorFuncs(interceptor.Funcs{
 		Create: func(context.Context, client.WithWatch, client.Object, ...client.CreateOption) error { return refused },
 	}).Build()}
-	o := &observedKeyspace{now: time.Unix(1000, 0), keyspaceObject: &v1alpha1.MetaStoreKeyspace{}}
+	o := &observedKeyspace{cluster: &v1alpha1.MetaStoreCluster{}, now: time.Unix(1000, 0), keyspaceObject: &v1alpha1.MetaStoreKeyspace{}}
 	for range 2 * maxSecretWritesPerWindow {
 		if err := r.executeAction(t.Context(), o, keyspace.WriteSecret); !errors.Is(err, refused) {
 			t.Fatal(err)

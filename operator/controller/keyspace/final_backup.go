@@ -17,7 +17,6 @@ import (
 	"metastore.io/metastore/operator/controller/completed"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/plan/keyspace"
-	"metastore.io/metastore/operator/resources"
 )
 
 // A keyspace can be backed up one final time before it is deleted, and that backup is repeated if clients
@@ -142,7 +141,7 @@ func (o *observedKeyspace) authRevision() string {
 // createFinalBackup creates the MetaStoreBackup that is taken before the keyspace is deleted. The backup has
 // no owner, because it must outlive the keyspace.
 func (r *Reconciler) createFinalBackup(ctx context.Context, o *observedKeyspace) error {
-	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
+	b := &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.keyspaceObject.Namespace, Name: o.plannerState.FinalBackup.Name,
 			Labels:      map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion},
@@ -152,7 +151,8 @@ func (r *Reconciler) createFinalBackup(ctx context.Context, o *observedKeyspace)
 			KeyspaceRef:    &v1alpha1.KeyspaceRef{Name: o.keyspaceObject.Name},
 			BackupSettings: *o.keyspaceObject.Spec.DeletionBackup.DeepCopy(),
 		},
-	}, client.FieldOwner(resources.FieldManager))
+	}
+	err := kube.CreateForBackup(ctx, r.Client, r.APIReader, b, &b.Spec)
 	if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		return kube.ErrStaleObservation
 	}

@@ -293,7 +293,8 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (er
 		return err
 	}
 	w.SecretNeedsWrite = o.credentialsSecret == nil || !metav1.IsControlledBy(o.credentialsSecret, o.keyspaceObject) ||
-		!o.desiredCredentials.MatchSecretData(data)
+		!o.desiredCredentials.MatchSecretData(data) ||
+		resources.InheritedMetadataDiffers(o.credentialsSecret, o.cluster.Spec.InheritedMetadata)
 	if w.SecretNeedsWrite && r.secretWriteLimiter.limitReached(o.keyspaceObject.UID, o.now) {
 		o.recordCannotServeReason(true, v1alpha1.ReasonKeyspaceSecretContested,
 			"Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)

@@ -3,6 +3,7 @@ package kube
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -56,30 +57,55 @@ const (
 func DiagnosePodRejection(
 	ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool,
 ) (string, error) {
+	newest, err := newestEvent(ctx, live, namespace, ownerKind, owner, func(e *corev1.Event) bool {
+		isPodCreation := e.Reason == eventReasonPodCreated || e.Reason == eventReasonPodCreateFailed
+		return isPodCreation && match(e.Message)
+	})
+	if newest == nil || newest.Reason != eventReasonPodCreateFailed {
+		return "", err
+	}
+	return explainFailedCreateEvent(pod, newest.Message), nil
+}
+
+// DiagnoseMountFailure explains why the kubelet cannot mount one of the named volumes of a pod, or returns "". The
+// kubelet reports that only in events.
+func DiagnoseMountFailure(ctx context.Context, live client.Reader, p *corev1.Pod, volumes []string) (string, error) {
+	if len(volumes) == 0 {
+		return "", nil
+	}
+	newest, err := newestEvent(ctx, live, p.Namespace, "Pod", p.Name, func(e *corev1.Event) bool {
+		isNamed := func(volume string) bool { return strings.Contains(e.Message, fmt.Sprintf("volume %q", volume)) }
+		return e.InvolvedObject.UID == p.UID && e.Reason == "FailedMount" && slices.ContainsFunc(volumes, isNamed)
+	})
+	if newest == nil {
+		return "", err
+	}
+	return fmt.Sprintf("pod %s cannot start: %s; provide what is missing, or change spec.podTemplate.spec.volumes",
+		p.Name, newest.Message), nil
+}
+
+// newestEvent returns the latest matching event of an object. It returns nil if there is none, or if the operator may
+// not read events.
+func newestEvent(
+	ctx context.Context, live client.Reader, namespace, kind, name string, match func(*corev1.Event) bool,
+) (newest *corev1.Event, err error) {
 	list := &corev1.EventList{}
-	err := live.List(ctx, list, client.InNamespace(namespace),
-		client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
+	err = live.List(ctx, list, client.InNamespace(namespace),
+		client.MatchingFields{"involvedObject.kind": kind, "involvedObject.name": name})
 	switch {
 	case apierrors.IsForbidden(err):
-		return "", nil
+		return nil, nil
 	case err != nil:
-		return "", fmt.Errorf("list the events of %s %s: %w", ownerKind, owner, err)
+		return nil, fmt.Errorf("list the events of %s %s: %w", kind, name, err)
 	}
-	var newest *corev1.Event
 	for i := range list.Items {
 		e := &list.Items[i]
-		isPodCreation := e.Reason == eventReasonPodCreated || e.Reason == eventReasonPodCreateFailed
-		if !isPodCreation || !match(e.Message) {
-			continue
-		}
-		if newest == nil || !eventTime(e).Before(eventTime(newest)) {
+		isNewest := newest == nil || !eventTime(e).Before(eventTime(newest))
+		if isNewest && match(e) {
 			newest = e
 		}
 	}
-	if newest == nil || newest.Reason != eventReasonPodCreateFailed {
-		return "", nil
-	}
-	return explainFailedCreateEvent(pod, newest.Message), nil
+	return newest, nil
 }
 
 func eventTime(e *corev1.Event) time.Time {

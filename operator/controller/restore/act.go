@@ -51,7 +51,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedRestore, d re
 	case restore.StopJob:
 		return r.jobs().Delete(ctx, o.jobsByKind[d.JobKind])
 	case restore.StartPreRestoreBackup:
-		return r.Client.Create(ctx, newPreRestoreBackup(o), client.FieldOwner(resources.FieldManager))
+		b := newPreRestoreBackup(o)
+		return kube.CreateForBackup(ctx, r.Client, r.APIReader, b, &b.Spec)
 	case restore.CreatePVC:
 		return r.createFirstMemberPVC(ctx, o, d)
 	case restore.WriteProgressMarker:
@@ -173,6 +174,11 @@ func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task rest
 	// Record the intended image in an annotation, because an admission webhook may change the image in the
 	// Job's pod template.
 	metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationImage, r.jobImage(o, task))
+	if o.keyspace == nil {
+		resources.Inherit(job, o.cluster.Spec.InheritedMetadata)
+	} else if err := kube.InheritFromKeyspace(ctx, r.APIReader, job, o.keyspace); err != nil {
+		return err
+	}
 	return r.jobs().Start(ctx, job)
 }
 
@@ -225,6 +231,7 @@ func newPreRestoreBackup(o *observedRestore) *v1alpha1.MetaStoreBackup {
 			ClusterRef: v1alpha1.ClusterRef{Name: r.Spec.ClusterName},
 			BackupSettings: v1alpha1.BackupSettings{
 				Destination: *r.Spec.PreRestoreBackup, Encryption: o.backupSource.Encryption, Resources: r.Spec.Resources,
+				Scheduling: r.Spec.Scheduling,
 			},
 		},
 	}

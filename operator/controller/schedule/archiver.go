@@ -173,13 +173,19 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 		}
 	}
 	if w.WaitReason == nil {
-		a.desiredDeployment = kube.WithContentHashAnnotation(resources.ArchiverBuilder{
+		deployment := resources.ArchiverBuilder{
 			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.DefaultServerImage),
 			UIDPolicy:         r.UIDPolicy,
 			NodeArchitectures: resources.JobNodeArchitectures(search.Cluster, r.ImageArchitectures),
 			MemberConnection:  found.MemberConnection, DestinationPVC: found.DestinationPVC, SecretsHash: found.SecretsHash,
 			AgeRecipientsHash: found.AgeRecipientsHash,
-		}.Deployment())
+		}.Deployment()
+		if search.Cluster != nil {
+			resources.Inherit(deployment, search.Cluster.Spec.InheritedMetadata)
+		} else if err := kube.InheritFromKeyspace(ctx, r.APIReader, deployment, found.Keyspace); err != nil {
+			return err
+		}
+		a.desiredDeployment = kube.WithContentHashAnnotation(deployment)
 	}
 	return nil
 }
@@ -240,7 +246,7 @@ func (r *Reconciler) executeArchiverAction(
 	case backup.CreateArchivePVC:
 		pvc := resources.NewDestinationPVC(s.Namespace, s.Spec.Template.Spec.Destination.PVC)
 		message = "Creating the destination PVC"
-		err = client.IgnoreAlreadyExists(r.Client.Create(ctx, pvc, client.FieldOwner(resources.FieldManager)))
+		err = client.IgnoreAlreadyExists(kube.CreateForBackup(ctx, r.Client, r.APIReader, pvc, &s.Spec.Template.Spec))
 	case backup.ApplyArchiver:
 		message = "Archiving changes to " + resources.ArchiveURL(s)
 		if err = kube.ServerSideApply(ctx, r.Client, r.APIReader, a.desiredDeployment, ""); err == nil {

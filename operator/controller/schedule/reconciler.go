@@ -166,7 +166,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, s *v1alpha1.MetaS
 	case "":
 		return nil
 	case backup.CreateBackup:
-		err = r.Client.Create(ctx, newBackup(s, d), client.FieldOwner(resources.FieldManager))
+		err = kube.CreateForBackup(ctx, r.Client, r.APIReader, newBackup(s, d), &s.Spec.Template.Spec)
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 			err = nil // an earlier reconcile has already created this backup
 		}

@@ -37,6 +37,8 @@ const (
 	// ProtectPVCFromPruning adds the operator's labels to a PVC, and the annotations that stop Argo CD from
 	// pruning it.
 	ProtectPVCFromPruning Action = "KeepVolume"
+	// UpdatePVCMetadata makes the labels and annotations of a PVC match spec.inheritedMetadata.
+	UpdatePVCMetadata Action = "LabelVolume"
 	// AddPVCFinalizer adds the finalizer that keeps a PVC until its data is backed up.
 	AddPVCFinalizer Action = "HoldVolume"
 	// RemovePVCFinalizer removes the operator's finalizer from a PVC.

@@ -28,6 +28,19 @@ func planPVCOwnership(w *State) *Decision {
 	return nil
 }
 
+// planPVCMetadata updates the inherited labels and annotations of existing PVCs, which the volume claim template
+// does not affect.
+func planPVCMetadata(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		s := newStep(UpdatePVCMetadata, ordinal)
+		if v := w.VolumesByOrdinal[ordinal]; v.InheritedMetadataDiffers && !v.Terminating && !w.isRefused(s) {
+			return stepDecision(opReconcileObjects, ordinal, s, v1alpha1.ReasonObjectDiffers,
+				"updating the PVC of ordinal %d to match spec.inheritedMetadata", ordinal)
+		}
+	}
+	return nil
+}
+
 // planHibernation stops all pods and keeps every other object. When hibernation ends, planStatefulSet scales
 // the StatefulSet back up to the number of members recorded on the PVCs. Other changes are deferred until
 // then.

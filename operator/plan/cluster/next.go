@@ -99,6 +99,7 @@ var planningStages = []planningStage{
 	blockingStage(haltOnNameConflicts),
 	blockingStage(planRestore),
 	blockingStage(planQuorumRecovery),
+	blockingStage(planPVCMetadata),
 	blockingStage(planOwnedObjectUpdates),
 	reportCertificateProblems,
 	reportCredentialProblems,

@@ -56,6 +56,7 @@ var dependentsByAction = map[Action]stepKinds{
 	MarkVolumeExpansionFailed: noSteps,
 	RecordMemberIDOnPVC:       noSteps,
 	ProtectPVCFromPruning:     noSteps,
+	UpdatePVCMetadata:         noSteps,
 	AddPVCOwnerRef:            noSteps,
 	RemovePVCOwnerRef:         noSteps,
 	AddPVCFinalizer:           noSteps,

@@ -35,6 +35,7 @@ var refusalCases = map[Action]struct {
 	MarkVolumeExpansionFailed: {world: "3: pod=ready kept restart=grow-unused ending=1h"},
 	RecordMemberIDOnPVC:       {world: "3: vol=10 recorded=a3 lacks-requests"},
 	ProtectPVCFromPruning:     {world: "3: vol=10 recorded=a3 prunable"},
+	UpdatePVCMetadata:         {world: "3: vol=10 recorded=a3 other-labels"},
 	RemovePVCOwnerRef:         {world: "held\n3: vol=10 recorded=a3 owned"},
 	AddPVCFinalizer:           {world: "spec replicas=5 backup\nheld"},
 	RemovePVCFinalizer:        {world: "3: vol=10 recorded=a3 vol-held"},

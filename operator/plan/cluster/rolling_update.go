@@ -62,13 +62,14 @@ func (w *State) membersInRestartOrder() []Member {
 	return out
 }
 
-// restartPriority orders the restarts: 0 for unhealthy members, 1 for followers, 2 for the leader.
+// restartPriority orders the restarts: 0 for unhealthy members, 1 for followers, 2 for the leader. A leader can be
+// unhealthy, for example because its sidecar fails.
 func (w *State) restartPriority(m Member) int {
 	switch {
-	case m.IsLeader:
-		return 2
 	case w.unhealthyReason(m) != "":
 		return 0
+	case m.IsLeader:
+		return 2
 	}
 	return 1
 }

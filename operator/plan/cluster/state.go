@@ -245,7 +245,7 @@ type StatefulSet struct {
 	// DiffersFromSpec is true if the StatefulSet does not match the spec, ignoring its replicas and its
 	// volume claim template.
 	DiffersFromSpec bool
-	// ClaimTemplateDiffers is true if the volume claim template has the wrong size or storage class.
+	// ClaimTemplateDiffers is true if the volume claim template has the wrong size, storage class or metadata.
 	ClaimTemplateDiffers bool
 	// GenerationObserved is true if the StatefulSet controller has observed the latest generation, so that
 	// UpdateRevision is current.
@@ -291,8 +291,8 @@ type Pod struct {
 	// NodeDeleted is true if the pod's Node object no longer exists. NodeUnreachable is true if it exists but
 	// the node has been unreachable for a while.
 	NodeDeleted, NodeUnreachable bool
-	// StartError explains why the kubelet cannot start the server without manual intervention, and how to fix
-	// that. It is empty if the server can start or the cause is unknown.
+	// StartError explains why the kubelet cannot run a container without manual intervention, and how to fix
+	// that. It is empty if all containers can run or the cause is unknown.
 	StartError string
 	// TLSModes holds the TLS modes that the server was started with.
 	TLSModes v1alpha1.TLSModes
@@ -345,6 +345,8 @@ type Volume struct {
 	// MissingOperatorMetadata is true if the PVC lacks the operator's labels or the annotations that stop
 	// Argo CD from pruning it.
 	MissingOperatorMetadata bool
+	// InheritedMetadataDiffers is true if the PVC's labels or annotations do not match spec.inheritedMetadata.
+	InheritedMetadataDiffers bool
 	// OwnedByCluster is true if the cluster is an owner of the PVC, which is then garbage collected with it.
 	OwnedByCluster bool
 	// HasFinalizer is true if the PVC has the operator's finalizer, which keeps it until a final backup is

@@ -90,7 +90,8 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //     evicted, refused= (the start error).
 //   - Volume: recorded=, vol-age=, fixed, vol-ending, vol-lost, other-token, vol-node=gone, vol-differs
 //     (from https), vol-class=other, vol-has= (capacity), vol-of= (recorded cluster ID), lacks-requests,
-//     too-large, stuck, owned, prunable, vol-held, unrecorded, unbound, no-class= (the storage class error).
+//     too-large, stuck, other-labels,
+//     owned, prunable, vol-held, unrecorded, unbound, no-class= (the storage class error).
 //   - Member: db=, used= (defaults to db), quota=, compacted, leader, learner, lag=, silent, unstarted,
 //     leaderless, https, other-url, index-full= (of 100), history-in= (keyspace ID), compacting.
 //
@@ -319,7 +320,7 @@ func (f fields) intoOrdinal(w *State, ordinal int) {
 			NodeDeleted: f.text("vol-node", "") == "gone", StorageClassDiffers: f.text("vol-class", "") == "other",
 			CapacityBytes: int64(f.number("vol-has", f.number("vol", 10))), UsesPeerTLS: f.has("https") != f.has("vol-differs"),
 			ClusterTokenDiffers: f.has("other-token"), RestoreHistoryIncomplete: f.has("lacks-requests"),
-			TooLarge: f.has("too-large"), ExpansionStuck: f.has("stuck"),
+			InheritedMetadataDiffers: f.has("other-labels"), TooLarge: f.has("too-large"), ExpansionStuck: f.has("stuck"),
 			Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
 		}
 		if f.has("recorded") || f.has("unrecorded") {

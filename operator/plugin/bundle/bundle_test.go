@@ -154,3 +154,13 @@ func TestUnrelatedEventsAreExcluded(t *testing.T) {
 		}
 	}
 }
+
+func TestPodAdditionsOfAClusterAreRedacted(t *testing.T) {
+	pod := map[string]any{
+		"env":      []any{map[string]any{"name": "TOKEN", "value": "hunter2"}},
+		"sidecars": []any{map[string]any{"name": "shipper", "args": []any{"--password=hunter2"}}},
+	}
+	if got := fmt.Sprint(redactValue("spec", pod)); strings.Contains(got, "hunter2") || !strings.Contains(got, "shipper") {
+		t.Errorf("the bundle has %s", got)
+	}
+}

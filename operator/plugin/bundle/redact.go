@@ -18,7 +18,7 @@ var (
 	// own, and those that Kubernetes and Helm use for bookkeeping.
 	safeAnnotationPattern = regexp.MustCompile(
 		`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
-	safeEnvVars = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
+	safeEnvVars = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "GODEBUG", "TMPDIR"}
 	// metastoreContainerNames are the names of the main containers of members, Jobs, archivers and the operator.
 	metastoreContainerNames = []string{resources.MemberContainerName, resources.OperatorContainerName}
 	// safeSidecarFields are the fields of sidecar containers and their statuses that are kept in a support
@@ -93,7 +93,8 @@ func isSensitiveField(field string, object map[string]any, name string) bool {
 	// contain credentials.
 	case "exec":
 		return true
-	case "containers", "initContainers", "ephemeralContainers", "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
+	case "sidecars", "containers", "initContainers", "ephemeralContainers",
+		"containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
 		if command, _ := object["command"].([]any); name == "args" && slices.ContainsFunc(command, isConfigFileFlag) {
 			return true
 		}

@@ -426,6 +426,61 @@ spec:
                       rule: '!has(self.limits) || !(''memory'' in self.limits) ||
                         quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                         >= 0'
+                  scheduling:
+                    description: Scheduling selects the nodes for the backup's Jobs,
+                      and for a schedule's archiver.
+                    properties:
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: |-
+                          NodeSelector restricts the pod to nodes with these labels. It cannot override a label in the cluster's
+                          nodeSelector.
+                        maxProperties: 64
+                        type: object
+                      tolerations:
+                        description: Tolerations are added to the pod.
+                        items:
+                          description: |-
+                            The pod this Toleration is attached to tolerates any taint that matches
+                            the triple <key,value,effect> using the matching operator <operator>.
+                          properties:
+                            effect:
+                              description: |-
+                                Effect indicates the taint effect to match. Empty means match all taint effects.
+                                When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                              type: string
+                            key:
+                              description: |-
+                                Key is the taint key that the toleration applies to. Empty means match all taint keys.
+                                If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                              type: string
+                            operator:
+                              description: |-
+                                Operator represents a key's relationship to the value.
+                                Valid operators are Exists, Equal, Lt, and Gt. Defaults to Equal.
+                                Exists is equivalent to wildcard for value, so that a pod can
+                                tolerate all taints of a particular category.
+                                Lt and Gt perform numeric comparisons (requires feature gate TaintTolerationComparisonOperators).
+                              type: string
+                            tolerationSeconds:
+                              description: |-
+                                TolerationSeconds represents the period of time the toleration (which must be
+                                of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default,
+                                it is not set, which means tolerate the taint forever (do not evict). Zero and
+                                negative values will be treated as 0 (evict immediately) by the system.
+                              format: int64
+                              type: integer
+                            value:
+                              description: |-
+                                Value is the taint value the toleration matches to.
+                                If the operator is Exists, the value should be empty, otherwise just a regular string.
+                              type: string
+                          type: object
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
                   verify:
                     description: |-
                       Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
@@ -485,6 +540,51 @@ spec:
                 - IfNotPresent
                 - Never
                 type: string
+              inheritedMetadata:
+                description: |-
+                  InheritedMetadata is added to every object that the operator creates for the cluster, its keyspaces, and
+                  their backups and restores. A change causes a rolling restart. Existing Jobs, MetaStoreBackups and backup PVCs
+                  are not updated.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      description: AnnotationValue is the value of an annotation.
+                      maxLength: 4096
+                      type: string
+                    description: Annotations to add. Keys that the operator or Kubernetes'
+                      controllers set are refused.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''inheritedMetadata.annotations has %s;
+                        a key must be a name of at most 63 letters, digits, dots,
+                        dashes and underscores, with an optional prefix such as example.org/''.format([self.filter(k,
+                        !k.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(k, !k.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''inheritedMetadata.annotations has %s;
+                        the operator or Kubernetes owns that key''.format([self.filter(k,
+                        k.matches(''^((metastore[.]io|(pv|volume|volume[.]beta)[.]kubernetes[.]io)/.*|argocd[.]argoproj[.]io/(sync|compare)-options)$''))[0]])'
+                      rule: '!self.exists(k, k.matches(''^((metastore[.]io|(pv|volume|volume[.]beta)[.]kubernetes[.]io)/.*|argocd[.]argoproj[.]io/(sync|compare)-options)$''))'
+                  labels:
+                    additionalProperties:
+                      description: LabelValue is the value of a label.
+                      maxLength: 63
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                      type: string
+                    description: Labels to add. Keys that the operator or Kubernetes'
+                      controllers set are refused.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''inheritedMetadata.labels has %s; a key
+                        must be a name of at most 63 letters, digits, dots, dashes
+                        and underscores, with an optional prefix such as example.org/''.format([self.filter(k,
+                        !k.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(k, !k.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''inheritedMetadata.labels has %s; the operator
+                        or Kubernetes owns that key''.format([self.filter(k, k.matches(''^(app[.]kubernetes[.]io/(name|instance|component|managed-by|part-of)|(metastore[.]io|(apps|batch|endpointslice|service|statefulset)[.]kubernetes[.]io)/.*|kubernetes[.]io/service-name|velero[.]io/restore-name|controller-revision-hash|controller-uid|job-name|pod-template-hash)$''))[0]])'
+                      rule: '!self.exists(k, k.matches(''^(app[.]kubernetes[.]io/(name|instance|component|managed-by|part-of)|(metastore[.]io|(apps|batch|endpointslice|service|statefulset)[.]kubernetes[.]io)/.*|kubernetes[.]io/service-name|velero[.]io/restore-name|controller-revision-hash|controller-uid|job-name|pod-template-hash)$''))'
+                type: object
               keyspaces:
                 description: |-
                   Keyspaces allows this cluster to host MetaStoreKeyspaces. It requires version 0.2.0 or later. Setting
@@ -1892,6 +1992,170 @@ spec:
                                 x-kubernetes-list-type: atomic
                             type: object
                         type: object
+                      env:
+                        description: |-
+                          Env adds environment variables to the server's container. Jobs get only a literal GODEBUG. Set server flags in
+                          spec.server.config instead of ETCD_ or METASTORE_ variables.
+                        items:
+                          description: EnvVar is an environment variable.
+                          properties:
+                            name:
+                              description: Name of the variable.
+                              maxLength: 253
+                              pattern: ^[-._A-Za-z][-._A-Za-z0-9]*$
+                              type: string
+                            value:
+                              description: Value of the variable.
+                              type: string
+                            valueFrom:
+                              description: ValueFrom reads the value from a Secret,
+                                a ConfigMap or the pod.
+                              properties:
+                                configMapKeyRef:
+                                  description: Selects a key of a ConfigMap.
+                                  properties:
+                                    key:
+                                      description: |-
+                                        The key to select from the ConfigMap's Data field.
+                                        Keys in the BinaryData field are not currently propagated to container env vars.
+                                      type: string
+                                    name:
+                                      default: ""
+                                      description: |-
+                                        Name of the referent.
+                                        This field is effectively required, but due to backwards compatibility is
+                                        allowed to be empty. Instances of this type with an empty value here are
+                                        almost certainly wrong.
+                                        More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names
+                                      type: string
+                                    optional:
+                                      description: Specify whether the ConfigMap or
+                                        its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  type: object
+                                  x-kubernetes-map-type: atomic
+                                fieldRef:
+                                  description: |-
+                                    Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`,
+                                    spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.
+                                  properties:
+                                    apiVersion:
+                                      description: Version of the schema the FieldPath
+                                        is written in terms of, defaults to "v1".
+                                      type: string
+                                    fieldPath:
+                                      description: Path of the field to select in
+                                        the specified API version.
+                                      type: string
+                                  required:
+                                  - fieldPath
+                                  type: object
+                                  x-kubernetes-map-type: atomic
+                                fileKeyRef:
+                                  description: |-
+                                    FileKeyRef selects a key of the env file.
+                                    Requires the EnvFiles feature gate to be enabled.
+                                  properties:
+                                    key:
+                                      description: |-
+                                        The key within the env file. An invalid key will prevent the pod from starting.
+                                        The keys defined within a source may consist of any printable ASCII characters except '='.
+                                        During Alpha stage of the EnvFiles feature gate, the key size is limited to 128 characters.
+                                      type: string
+                                    optional:
+                                      default: false
+                                      description: |-
+                                        Specify whether the file or its key must be defined. If the file or key
+                                        does not exist, then the env var is not published.
+                                        If optional is set to true and the specified key does not exist,
+                                        the environment variable will not be set in the Pod's containers.
+
+                                        If optional is set to false and the specified key does not exist,
+                                        an error will be returned during Pod creation.
+                                      type: boolean
+                                    path:
+                                      description: |-
+                                        The path within the volume from which to select the file.
+                                        Must be relative and may not contain the '..' path or start with '..'.
+                                      type: string
+                                    volumeName:
+                                      description: The name of the volume mount containing
+                                        the env file.
+                                      type: string
+                                  required:
+                                  - key
+                                  - path
+                                  - volumeName
+                                  type: object
+                                  x-kubernetes-map-type: atomic
+                                resourceFieldRef:
+                                  description: |-
+                                    Selects a resource of the container: only resources limits and requests
+                                    (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.
+                                  properties:
+                                    containerName:
+                                      description: 'Container name: required for volumes,
+                                        optional for env vars'
+                                      type: string
+                                    divisor:
+                                      anyOf:
+                                      - type: integer
+                                      - type: string
+                                      description: Specifies the output format of
+                                        the exposed resources, defaults to "1"
+                                      pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
+                                      x-kubernetes-int-or-string: true
+                                    resource:
+                                      description: 'Required: resource to select'
+                                      type: string
+                                  required:
+                                  - resource
+                                  type: object
+                                  x-kubernetes-map-type: atomic
+                                secretKeyRef:
+                                  description: Selects a key of a secret in the pod's
+                                    namespace
+                                  properties:
+                                    key:
+                                      description: The key of the secret to select
+                                        from.  Must be a valid secret key.
+                                      type: string
+                                    name:
+                                      default: ""
+                                      description: |-
+                                        Name of the referent.
+                                        This field is effectively required, but due to backwards compatibility is
+                                        allowed to be empty. Instances of this type with an empty value here are
+                                        almost certainly wrong.
+                                        More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names
+                                      type: string
+                                    optional:
+                                      description: Specify whether the Secret or its
+                                        key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  type: object
+                                  x-kubernetes-map-type: atomic
+                              type: object
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-validations:
+                          - messageExpression: '''podTemplate.spec.env has %s; the
+                              operator owns POD_NAME, GOMEMLIMIT and the prefixes
+                              ETCD_ and METASTORE_; set server flags in spec.server.config''.format([self.name])'
+                            rule: '!self.name.matches(''^((ETCD|METASTORE)_.*|POD_NAME|GOMEMLIMIT)$'')'
+                          - messageExpression: '''variable %s has value and valueFrom;
+                              must have at most one of them''.format([self.name])'
+                            rule: '!has(self.value) || !has(self.valueFrom)'
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                       imagePullSecrets:
                         description: ImagePullSecrets are Secrets with credentials
                           for the image's registry.
@@ -1992,6 +2256,366 @@ spec:
                           the pods. Its token is not mounted.
                         maxLength: 253
                         type: string
+                      sidecars:
+                        description: |-
+                          Sidecars adds containers to the members' pods, with the same security context as the server. They must keep
+                          running, because Services do not route to a pod with a failed container.
+                        items:
+                          description: Sidecar is an additional container in the members'
+                            pods.
+                          properties:
+                            args:
+                              description: Args replaces the image's arguments.
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            command:
+                              description: Command replaces the image's entrypoint.
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            env:
+                              description: Env holds the container's environment variables.
+                              items:
+                                description: EnvVar is an environment variable.
+                                properties:
+                                  name:
+                                    description: Name of the variable.
+                                    maxLength: 253
+                                    pattern: ^[-._A-Za-z][-._A-Za-z0-9]*$
+                                    type: string
+                                  value:
+                                    description: Value of the variable.
+                                    type: string
+                                  valueFrom:
+                                    description: ValueFrom reads the value from a
+                                      Secret, a ConfigMap or the pod.
+                                    properties:
+                                      configMapKeyRef:
+                                        description: Selects a key of a ConfigMap.
+                                        properties:
+                                          key:
+                                            description: |-
+                                              The key to select from the ConfigMap's Data field.
+                                              Keys in the BinaryData field are not currently propagated to container env vars.
+                                            type: string
+                                          name:
+                                            default: ""
+                                            description: |-
+                                              Name of the referent.
+                                              This field is effectively required, but due to backwards compatibility is
+                                              allowed to be empty. Instances of this type with an empty value here are
+                                              almost certainly wrong.
+                                              More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names
+                                            type: string
+                                          optional:
+                                            description: Specify whether the ConfigMap
+                                              or its key must be defined
+                                            type: boolean
+                                        required:
+                                        - key
+                                        type: object
+                                        x-kubernetes-map-type: atomic
+                                      fieldRef:
+                                        description: |-
+                                          Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`,
+                                          spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs.
+                                        properties:
+                                          apiVersion:
+                                            description: Version of the schema the
+                                              FieldPath is written in terms of, defaults
+                                              to "v1".
+                                            type: string
+                                          fieldPath:
+                                            description: Path of the field to select
+                                              in the specified API version.
+                                            type: string
+                                        required:
+                                        - fieldPath
+                                        type: object
+                                        x-kubernetes-map-type: atomic
+                                      fileKeyRef:
+                                        description: |-
+                                          FileKeyRef selects a key of the env file.
+                                          Requires the EnvFiles feature gate to be enabled.
+                                        properties:
+                                          key:
+                                            description: |-
+                                              The key within the env file. An invalid key will prevent the pod from starting.
+                                              The keys defined within a source may consist of any printable ASCII characters except '='.
+                                              During Alpha stage of the EnvFiles feature gate, the key size is limited to 128 characters.
+                                            type: string
+                                          optional:
+                                            default: false
+                                            description: |-
+                                              Specify whether the file or its key must be defined. If the file or key
+                                              does not exist, then the env var is not published.
+                                              If optional is set to true and the specified key does not exist,
+                                              the environment variable will not be set in the Pod's containers.
+
+                                              If optional is set to false and the specified key does not exist,
+                                              an error will be returned during Pod creation.
+                                            type: boolean
+                                          path:
+                                            description: |-
+                                              The path within the volume from which to select the file.
+                                              Must be relative and may not contain the '..' path or start with '..'.
+                                            type: string
+                                          volumeName:
+                                            description: The name of the volume mount
+                                              containing the env file.
+                                            type: string
+                                        required:
+                                        - key
+                                        - path
+                                        - volumeName
+                                        type: object
+                                        x-kubernetes-map-type: atomic
+                                      resourceFieldRef:
+                                        description: |-
+                                          Selects a resource of the container: only resources limits and requests
+                                          (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported.
+                                        properties:
+                                          containerName:
+                                            description: 'Container name: required
+                                              for volumes, optional for env vars'
+                                            type: string
+                                          divisor:
+                                            anyOf:
+                                            - type: integer
+                                            - type: string
+                                            description: Specifies the output format
+                                              of the exposed resources, defaults to
+                                              "1"
+                                            pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
+                                            x-kubernetes-int-or-string: true
+                                          resource:
+                                            description: 'Required: resource to select'
+                                            type: string
+                                        required:
+                                        - resource
+                                        type: object
+                                        x-kubernetes-map-type: atomic
+                                      secretKeyRef:
+                                        description: Selects a key of a secret in
+                                          the pod's namespace
+                                        properties:
+                                          key:
+                                            description: The key of the secret to
+                                              select from.  Must be a valid secret
+                                              key.
+                                            type: string
+                                          name:
+                                            default: ""
+                                            description: |-
+                                              Name of the referent.
+                                              This field is effectively required, but due to backwards compatibility is
+                                              allowed to be empty. Instances of this type with an empty value here are
+                                              almost certainly wrong.
+                                              More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names
+                                            type: string
+                                          optional:
+                                            description: Specify whether the Secret
+                                              or its key must be defined
+                                            type: boolean
+                                        required:
+                                        - key
+                                        type: object
+                                        x-kubernetes-map-type: atomic
+                                    type: object
+                                required:
+                                - name
+                                type: object
+                                x-kubernetes-validations:
+                                - messageExpression: '''variable %s has value and
+                                    valueFrom; must have at most one of them''.format([self.name])'
+                                  rule: '!has(self.value) || !has(self.valueFrom)'
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-map-keys:
+                              - name
+                              x-kubernetes-list-type: map
+                            image:
+                              description: Image of the container.
+                              maxLength: 512
+                              pattern: ^\S+$
+                              type: string
+                            imagePullPolicy:
+                              description: ImagePullPolicy defaults to Kubernetes'
+                                choice for the image tag.
+                              enum:
+                              - Always
+                              - IfNotPresent
+                              - Never
+                              type: string
+                            livenessProbe:
+                              description: LivenessProbe restarts a sidecar that hangs.
+                              properties:
+                                exec:
+                                  description: Exec runs a command in the container.
+                                  properties:
+                                    command:
+                                      description: |-
+                                        Command is the command line to execute inside the container, the working directory for the
+                                        command  is root ('/') in the container's filesystem. The command is simply exec'd, it is
+                                        not run inside a shell, so traditional shell instructions ('|', etc) won't work. To use
+                                        a shell, you need to explicitly call out to that shell.
+                                        Exit status of 0 is treated as live/healthy and non-zero is unhealthy.
+                                      items:
+                                        type: string
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  type: object
+                                httpGet:
+                                  description: HTTPGet sends a request to the container.
+                                  properties:
+                                    path:
+                                      description: Path to request. Defaults to /.
+                                      type: string
+                                    port:
+                                      description: Port to connect to.
+                                      format: int32
+                                      maximum: 2147483647
+                                      minimum: -2147483648
+                                      type: integer
+                                      x-kubernetes-validations:
+                                      - messageExpression: '''httpGet.port is %s;
+                                          must be between 1 and 65535''.format([self])'
+                                        rule: self >= 1 && self <= 65535
+                                  required:
+                                  - port
+                                  type: object
+                              type: object
+                              x-kubernetes-validations:
+                              - message: a sidecar's probe must have exactly one of
+                                  exec and httpGet
+                                rule: has(self.exec) != has(self.httpGet)
+                            name:
+                              description: Name of the container. The name metastore
+                                is reserved.
+                              maxLength: 63
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                              type: string
+                              x-kubernetes-validations:
+                              - message: sidecar name is metastore, which is reserved
+                                  for the server's container
+                                rule: self != 'metastore'
+                            readinessProbe:
+                              description: ReadinessProbe takes the member out of
+                                the Service while it fails. Set it only if a policy
+                                demands one.
+                              properties:
+                                exec:
+                                  description: Exec runs a command in the container.
+                                  properties:
+                                    command:
+                                      description: |-
+                                        Command is the command line to execute inside the container, the working directory for the
+                                        command  is root ('/') in the container's filesystem. The command is simply exec'd, it is
+                                        not run inside a shell, so traditional shell instructions ('|', etc) won't work. To use
+                                        a shell, you need to explicitly call out to that shell.
+                                        Exit status of 0 is treated as live/healthy and non-zero is unhealthy.
+                                      items:
+                                        type: string
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  type: object
+                                httpGet:
+                                  description: HTTPGet sends a request to the container.
+                                  properties:
+                                    path:
+                                      description: Path to request. Defaults to /.
+                                      type: string
+                                    port:
+                                      description: Port to connect to.
+                                      format: int32
+                                      maximum: 2147483647
+                                      minimum: -2147483648
+                                      type: integer
+                                      x-kubernetes-validations:
+                                      - messageExpression: '''httpGet.port is %s;
+                                          must be between 1 and 65535''.format([self])'
+                                        rule: self >= 1 && self <= 65535
+                                  required:
+                                  - port
+                                  type: object
+                              type: object
+                              x-kubernetes-validations:
+                              - message: a sidecar's probe must have exactly one of
+                                  exec and httpGet
+                                rule: has(self.exec) != has(self.httpGet)
+                            resources:
+                              description: Resources are the container's requests
+                                and limits.
+                              properties:
+                                limits:
+                                  additionalProperties:
+                                    anyOf:
+                                    - type: integer
+                                    - type: string
+                                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
+                                    x-kubernetes-int-or-string: true
+                                  description: Limits are the maximum resources that
+                                    the container may use.
+                                  type: object
+                                requests:
+                                  additionalProperties:
+                                    anyOf:
+                                    - type: integer
+                                    - type: string
+                                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
+                                    x-kubernetes-int-or-string: true
+                                  description: Requests are the resources reserved
+                                    for the container.
+                                  type: object
+                              type: object
+                            volumeMounts:
+                              description: VolumeMounts mounts volumes from podTemplate.spec.volumes.
+                              items:
+                                description: VolumeMount mounts a volume in a container.
+                                properties:
+                                  mountPath:
+                                    description: MountPath is the absolute path in
+                                      the container.
+                                    maxLength: 256
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - messageExpression: '''mountPath is %s; must
+                                        be an absolute path such as /etc/metastore/jwt''.format([self])'
+                                      rule: self.matches('^(/[^/:]+)+/?$') && !self.matches('/[.][.]?(/|$)')
+                                  name:
+                                    description: Name of a volume in podTemplate.spec.volumes.
+                                    maxLength: 63
+                                    type: string
+                                  readOnly:
+                                    description: ReadOnly makes the mount read-only.
+                                    type: boolean
+                                  subPath:
+                                    description: SubPath mounts only this path of
+                                      the volume. Such a mount does not follow changes
+                                      to a Secret or ConfigMap.
+                                    maxLength: 256
+                                    type: string
+                                required:
+                                - mountPath
+                                - name
+                                type: object
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-map-keys:
+                              - mountPath
+                              x-kubernetes-list-type: map
+                          required:
+                          - image
+                          - name
+                          type: object
+                        maxItems: 4
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                       terminationGracePeriodSeconds:
                         description: |-
                           TerminationGracePeriodSeconds is the time allowed for graceful shutdown, including leadership transfer
@@ -2224,7 +2848,349 @@ spec:
                           type: object
                         type: array
                         x-kubernetes-list-type: atomic
+                      volumeMounts:
+                        description: VolumeMounts mounts those volumes in the server's
+                          container.
+                        items:
+                          description: VolumeMount mounts a volume in a container.
+                          properties:
+                            mountPath:
+                              description: MountPath is the absolute path in the container.
+                              maxLength: 256
+                              type: string
+                              x-kubernetes-validations:
+                              - messageExpression: '''mountPath is %s; must be an
+                                  absolute path such as /etc/metastore/jwt''.format([self])'
+                                rule: self.matches('^(/[^/:]+)+/?$') && !self.matches('/[.][.]?(/|$)')
+                            name:
+                              description: Name of a volume in podTemplate.spec.volumes.
+                              maxLength: 63
+                              type: string
+                            readOnly:
+                              description: ReadOnly makes the mount read-only.
+                              type: boolean
+                            subPath:
+                              description: SubPath mounts only this path of the volume.
+                                Such a mount does not follow changes to a Secret or
+                                ConfigMap.
+                              maxLength: 256
+                              type: string
+                          required:
+                          - mountPath
+                          - name
+                          type: object
+                          x-kubernetes-validations:
+                          - messageExpression: '''podTemplate.spec.volumeMounts has
+                              mountPath %s; must not be above or below /var/lib/metastore,
+                              /etc/metastore/members, /etc/metastore/tls or /metastore''.format([self.mountPath])'
+                            rule: '!self.mountPath.matches(''^/((var/lib/metastore|etc/metastore/(members|tls)|metastore)(/.*)?|var|var/lib|etc|etc/metastore)/?$'')'
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - mountPath
+                        x-kubernetes-list-type: map
+                      volumes:
+                        description: Volumes adds volumes to the members' pods.
+                        items:
+                          description: Volume is an additional volume of the members'
+                            pods.
+                          properties:
+                            configMap:
+                              description: ConfigMap provides the keys of a ConfigMap
+                                as files.
+                              properties:
+                                defaultMode:
+                                  description: |-
+                                    defaultMode is optional: mode bits used to set permissions on created files by default.
+                                    Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511.
+                                    YAML accepts both octal and decimal values, JSON requires decimal values for mode bits.
+                                    Defaults to 0644.
+                                    Directories within the path are not affected by this setting.
+                                    This might be in conflict with other options that affect the file
+                                    mode, like fsGroup, and the result can be other mode bits set.
+                                  format: int32
+                                  maximum: 2147483647
+                                  minimum: -2147483648
+                                  type: integer
+                                defaultUser:
+                                  description: |-
+                                    defaultUser is Optional: The owner UID of the created files by default.
+                                    The defaultUser field is only used as a fallback when the item-level user field is unset.
+                                    (Alpha) This field requires the AtomicWriteVolumeUserFields feature gate to be enabled.
+                                  format: int64
+                                  type: integer
+                                items:
+                                  description: |-
+                                    items if unspecified, each key-value pair in the Data field of the referenced
+                                    ConfigMap will be projected into the volume as a file whose name is the
+                                    key and content is the value. If specified, the listed keys will be
+                                    projected into the specified paths, and unlisted keys will not be
+                                    present. If a key is specified which is not present in the ConfigMap,
+                                    the volume setup will error unless it is marked optional. Paths must be
+                                    relative and may not contain the '..' path or start with '..'.
+                                  items:
+                                    description: Maps a string key to a path within
+                                      a volume.
+                                    properties:
+                                      key:
+                                        description: key is the key to project.
+                                        type: string
+                                      mode:
+                                        description: |-
+                                          mode is Optional: mode bits used to set permissions on this file.
+                                          Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511.
+                                          YAML accepts both octal and decimal values, JSON requires decimal values for mode bits.
+                                          If not specified, the volume defaultMode will be used.
+                                          This might be in conflict with other options that affect the file
+                                          mode, like fsGroup, and the result can be other mode bits set.
+                                        format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
+                                        type: integer
+                                      path:
+                                        description: |-
+                                          path is the relative path of the file to map the key to.
+                                          May not be an absolute path.
+                                          May not contain the path element '..'.
+                                          May not start with the string '..'.
+                                        type: string
+                                      user:
+                                        description: |-
+                                          user is Optional: The owner UID of the created file.
+                                          If specified, the item-level user field takes precedence over defaultUser.
+                                          (Alpha) This field requires the AtomicWriteVolumeUserFields feature gate to be enabled.
+                                        format: int64
+                                        type: integer
+                                    required:
+                                    - key
+                                    - path
+                                    type: object
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                name:
+                                  default: ""
+                                  description: |-
+                                    Name of the referent.
+                                    This field is effectively required, but due to backwards compatibility is
+                                    allowed to be empty. Instances of this type with an empty value here are
+                                    almost certainly wrong.
+                                    More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names
+                                  type: string
+                                optional:
+                                  description: optional specify whether the ConfigMap
+                                    or its keys must be defined
+                                  type: boolean
+                              type: object
+                              x-kubernetes-map-type: atomic
+                            csi:
+                              description: CSI is an inline volume, such as one of
+                                the Secrets Store CSI driver.
+                              properties:
+                                driver:
+                                  description: |-
+                                    driver is the name of the CSI driver that handles this volume.
+                                    Consult with your admin for the correct name as registered in the cluster.
+                                  type: string
+                                fsType:
+                                  description: |-
+                                    fsType to mount. Ex. "ext4", "xfs", "ntfs".
+                                    If not provided, the empty value is passed to the associated CSI driver
+                                    which will determine the default filesystem to apply.
+                                  type: string
+                                nodePublishSecretRef:
+                                  description: |-
+                                    nodePublishSecretRef is a reference to the secret object containing
+                                    sensitive information to pass to the CSI driver to complete the CSI
+                                    NodePublishVolume and NodeUnpublishVolume calls.
+                                    This field is optional, and  may be empty if no secret is required. If the
+                                    secret object contains more than one secret, all secret references are passed.
+                                  properties:
+                                    name:
+                                      default: ""
+                                      description: |-
+                                        Name of the referent.
+                                        This field is effectively required, but due to backwards compatibility is
+                                        allowed to be empty. Instances of this type with an empty value here are
+                                        almost certainly wrong.
+                                        More info: https://kubernetes.io/docs/concepts/overview/working-with-objects/names/#names
+                                      type: string
+                                  type: object
+                                  x-kubernetes-map-type: atomic
+                                readOnly:
+                                  description: |-
+                                    readOnly specifies a read-only configuration for the volume.
+                                    Defaults to false (read/write).
+                                  type: boolean
+                                volumeAttributes:
+                                  additionalProperties:
+                                    type: string
+                                  description: |-
+                                    volumeAttributes stores driver-specific properties that are passed to the CSI
+                                    driver. Consult your driver's documentation for supported values.
+                                  type: object
+                              required:
+                              - driver
+                              type: object
+                            emptyDir:
+                              description: EmptyDir is a directory that lasts as long
+                                as the pod.
+                              properties:
+                                medium:
+                                  description: |-
+                                    medium represents what type of storage medium should back this directory.
+                                    The default is "" which means to use the node's default medium.
+                                    Must be an empty string (default) or Memory.
+                                    More info: https://kubernetes.io/docs/concepts/storage/volumes#emptydir
+                                  type: string
+                                mode:
+                                  description: |-
+                                    mode specifies the permission bits for the emptyDir directory, in numeric
+                                    notation (e.g., 0755, 01777). Must be a value between 0000 and 01777.
+                                    If not specified, defaults to 0777.
+                                    This might be in conflict with other options that affect the file
+                                    mode, like fsGroup. If fsGroup is specified, the fsGroup permissions
+                                    will override the mode specified here.
+                                    This field has no effect on Windows.
+                                    This field is alpha and requires EmptyDirVolumeMode featuregate to be enabled.
+                                  format: int32
+                                  maximum: 2147483647
+                                  minimum: -2147483648
+                                  type: integer
+                                sizeLimit:
+                                  anyOf:
+                                  - type: integer
+                                  - type: string
+                                  description: |-
+                                    sizeLimit is the total amount of local storage required for this EmptyDir volume.
+                                    The size limit is also applicable for memory medium.
+                                    The maximum usage on memory medium EmptyDir would be the minimum value between
+                                    the SizeLimit specified here and the sum of memory limits of all containers in a pod.
+                                    The default is nil which means that the limit is undefined.
+                                    More info: https://kubernetes.io/docs/concepts/storage/volumes#emptydir
+                                  pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
+                                  x-kubernetes-int-or-string: true
+                              type: object
+                            name:
+                              description: Name of the volume. The names data, members
+                                and tls are reserved.
+                              maxLength: 63
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                              type: string
+                              x-kubernetes-validations:
+                              - messageExpression: '''volume name is %s; data, members
+                                  and tls are reserved for the operator''.format([self])'
+                                rule: '!(self in [''data'', ''members'', ''tls''])'
+                            secret:
+                              description: Secret provides the keys of a Secret as
+                                files.
+                              properties:
+                                defaultMode:
+                                  description: |-
+                                    defaultMode is Optional: mode bits used to set permissions on created files by default.
+                                    Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511.
+                                    YAML accepts both octal and decimal values, JSON requires decimal values
+                                    for mode bits. Defaults to 0644.
+                                    Directories within the path are not affected by this setting.
+                                    This might be in conflict with other options that affect the file
+                                    mode, like fsGroup, and the result can be other mode bits set.
+                                  format: int32
+                                  maximum: 2147483647
+                                  minimum: -2147483648
+                                  type: integer
+                                defaultUser:
+                                  description: |-
+                                    defaultUser is Optional: The owner UID of the created files by default.
+                                    The defaultUser field is only used as a fallback when the item-level user field is unset.
+                                    (Alpha) This field requires the AtomicWriteVolumeUserFields feature gate to be enabled.
+                                  format: int64
+                                  type: integer
+                                items:
+                                  description: |-
+                                    items If unspecified, each key-value pair in the Data field of the referenced
+                                    Secret will be projected into the volume as a file whose name is the
+                                    key and content is the value. If specified, the listed keys will be
+                                    projected into the specified paths, and unlisted keys will not be
+                                    present. If a key is specified which is not present in the Secret,
+                                    the volume setup will error unless it is marked optional. Paths must be
+                                    relative and may not contain the '..' path or start with '..'.
+                                  items:
+                                    description: Maps a string key to a path within
+                                      a volume.
+                                    properties:
+                                      key:
+                                        description: key is the key to project.
+                                        type: string
+                                      mode:
+                                        description: |-
+                                          mode is Optional: mode bits used to set permissions on this file.
+                                          Must be an octal value between 0000 and 0777 or a decimal value between 0 and 511.
+                                          YAML accepts both octal and decimal values, JSON requires decimal values for mode bits.
+                                          If not specified, the volume defaultMode will be used.
+                                          This might be in conflict with other options that affect the file
+                                          mode, like fsGroup, and the result can be other mode bits set.
+                                        format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
+                                        type: integer
+                                      path:
+                                        description: |-
+                                          path is the relative path of the file to map the key to.
+                                          May not be an absolute path.
+                                          May not contain the path element '..'.
+                                          May not start with the string '..'.
+                                        type: string
+                                      user:
+                                        description: |-
+                                          user is Optional: The owner UID of the created file.
+                                          If specified, the item-level user field takes precedence over defaultUser.
+                                          (Alpha) This field requires the AtomicWriteVolumeUserFields feature gate to be enabled.
+                                        format: int64
+                                        type: integer
+                                    required:
+                                    - key
+                                    - path
+                                    type: object
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                optional:
+                                  description: optional field specify whether the
+                                    Secret or its keys must be defined
+                                  type: boolean
+                                secretName:
+                                  description: |-
+                                    secretName is the name of the secret in the pod's namespace to use.
+                                    More info: https://kubernetes.io/docs/concepts/storage/volumes#secret
+                                  type: string
+                              type: object
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-validations:
+                          - messageExpression: '''volume %s must have exactly one
+                              of secret, configMap, emptyDir and csi''.format([self.name])'
+                            rule: '[has(self.secret), has(self.configMap), has(self.emptyDir),
+                              has(self.csi)].filter(x, x).size() == 1'
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                     type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .volumeMounts
+                      messageExpression: '''podTemplate.spec.volumeMounts has %s;
+                        must name one of podTemplate.spec.volumes''.format([self.volumeMounts.filter(m,
+                        !has(self.volumes) || !self.volumes.exists(v, v.name == m.name))[0].name])'
+                      rule: '!has(self.volumeMounts) || self.volumeMounts.all(m, has(self.volumes)
+                        && self.volumes.exists(v, v.name == m.name))'
+                    - fieldPath: .sidecars
+                      messageExpression: '''sidecar %s has volumeMounts that name
+                        none of podTemplate.spec.volumes; it can mount only those''.format([self.sidecars.filter(s,
+                        has(s.volumeMounts) && s.volumeMounts.exists(m, !has(self.volumes)
+                        || !self.volumes.exists(v, v.name == m.name)))[0].name])'
+                      rule: '!has(self.sidecars) || self.sidecars.all(s, !has(s.volumeMounts)
+                        || s.volumeMounts.all(m, has(self.volumes) && self.volumes.exists(v,
+                        v.name == m.name)))'
                 type: object
               repair:
                 description: Repair configures automatic repair after the loss of
@@ -2705,6 +3671,59 @@ spec:
                   rule: '(has(self.electionTimeoutMillis) ? self.electionTimeoutMillis
                     : 1000) >= 5 * (has(self.heartbeatIntervalMillis) ? self.heartbeatIntervalMillis
                     : 100)'
+              service:
+                description: Service customizes the client Service, for example to
+                  reach it from outside the Kubernetes cluster.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      description: AnnotationValue is the value of an annotation.
+                      maxLength: 4096
+                      type: string
+                    description: |-
+                      Annotations to add to the Service, for example to select an internal load balancer. The prefix metastore.io/
+                      is reserved.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - messageExpression: '''service.annotations has %s; a key must
+                        be a name of at most 63 letters, digits, dots, dashes and
+                        underscores, with an optional prefix such as example.org/''.format([self.filter(k,
+                        !k.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))[0]])'
+                      rule: '!self.exists(k, !k.matches(''^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$''))'
+                    - messageExpression: '''service.annotations has %s; the prefix
+                        metastore.io/ is reserved for the operator''.format([self.filter(k,
+                        k.matches(''^metastore[.]io/''))[0]])'
+                      rule: '!self.exists(k, k.matches(''^metastore[.]io/''))'
+                  loadBalancerSourceRanges:
+                    description: LoadBalancerSourceRanges are the CIDRs that may connect
+                      to the load balancer. If unset, all may.
+                    items:
+                      maxLength: 49
+                      type: string
+                      x-kubernetes-validations:
+                      - messageExpression: '''service.loadBalancerSourceRanges has
+                          %s; must be a CIDR such as 10.0.0.0/8''.format([self])'
+                        rule: isCIDR(self)
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  type:
+                    description: |-
+                      Type of the Service: ClusterIP (default), NodePort or LoadBalancer. If the spec requires client TLS and
+                      authentication, the Service gets this type only once they are in effect.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .loadBalancerSourceRanges
+                  message: service.loadBalancerSourceRanges is set; it requires service.type
+                    LoadBalancer
+                  rule: '!has(self.loadBalancerSourceRanges) || has(self.type) &&
+                    self.type == ''LoadBalancer'''
               storage:
                 description: Storage configures each member's volume. Both engines
                   require one.
@@ -2788,6 +3807,34 @@ spec:
                         - Ignored
                         - Required
                         type: string
+                      extraDNSNames:
+                        description: |-
+                          ExtraDNSNames are added to the members' certificate, for clients outside the Kubernetes cluster. Adding one
+                          restarts no member. Not allowed with source.secretRef.
+                        items:
+                          maxLength: 253
+                          type: string
+                          x-kubernetes-validations:
+                          - messageExpression: '''tls.client.extraDNSNames has %s;
+                              must be a lower-case DNS name such as store.example.org;
+                              use extraIPAddresses for addresses''.format([self])'
+                            rule: self.matches('^([*][.])?([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?[.])*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$')
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: set
+                      extraIPAddresses:
+                        description: ExtraIPAddresses are IPv4 or IPv6 addresses to
+                          add, like extraDNSNames.
+                        items:
+                          maxLength: 45
+                          type: string
+                          x-kubernetes-validations:
+                          - messageExpression: '''tls.client.extraIPAddresses has
+                              %s; must be an IP address such as 192.0.2.1 or 2001:db8::1''.format([self])'
+                            rule: isIP(self)
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: set
                       mode:
                         description: |-
                           Mode is Disabled (plaintext only), Required (TLS only) or Permissive (both). It can be changed at any
@@ -2886,6 +3933,11 @@ spec:
                       rule: '!has(self.clientCertificates) || self.clientCertificates
                         != ''Required'' || !has(self.source) || !has(self.source.secretRef)
                         || has(self.operatorSecretRef)'
+                    - message: tls.client.extraDNSNames or extraIPAddresses is set
+                        with source.secretRef; the operator does not issue that certificate,
+                        so add the names to it yourself
+                      rule: '!has(self.extraDNSNames) && !has(self.extraIPAddresses)
+                        || !has(self.source) || !has(self.source.secretRef)'
                   peer:
                     description: |-
                       Peer configures mutual TLS between members. If unset, peer connections are not encrypted, and any pod
@@ -2980,7 +4032,7 @@ spec:
                   minReadySeconds:
                     description: |-
                       MinReadySeconds is how long a restarted member must be ready before the next is restarted. Defaults to
-                      0.
+                      0, or to 30 if the pod template has sidecars.
                     format: int32
                     maximum: 2147483647
                     minimum: -2147483648
@@ -3304,6 +4356,61 @@ spec:
                           rule: '!has(self.limits) || !(''memory'' in self.limits)
                             || quantity(string(self.limits[''memory''])).compareTo(quantity(''128Mi''))
                             >= 0'
+                      scheduling:
+                        description: Scheduling selects the nodes for the backup's
+                          Jobs, and for a schedule's archiver.
+                        properties:
+                          nodeSelector:
+                            additionalProperties:
+                              type: string
+                            description: |-
+                              NodeSelector restricts the pod to nodes with these labels. It cannot override a label in the cluster's
+                              nodeSelector.
+                            maxProperties: 64
+                            type: object
+                          tolerations:
+                            description: Tolerations are added to the pod.
+                            items:
+                              description: |-
+                                The pod this Toleration is attached to tolerates any taint that matches
+                                the triple <key,value,effect> using the matching operator <operator>.
+                              properties:
+                                effect:
+                                  description: |-
+                                    Effect indicates the taint effect to match. Empty means match all taint effects.
+                                    When specified, allowed values are NoSchedule, PreferNoSchedule and NoExecute.
+                                  type: string
+                                key:
+                                  description: |-
+                                    Key is the taint key that the toleration applies to. Empty means match all taint keys.
+                                    If the key is empty, operator must be Exists; this combination means to match all values and all keys.
+                                  type: string
+                                operator:
+                                  description: |-
+                                    Operator represents a key's relationship to the value.
+                                    Valid operators are Exists, Equal, Lt, and Gt. Defaults to Equal.
+                                    Exists is equivalent to wildcard for value, so that a pod can
+                                    tolerate all taints of a particular category.
+                                    Lt and Gt perform numeric comparisons (requires feature gate TaintTolerationComparisonOperators).
+                                  type: string
+                                tolerationSeconds:
+                                  description: |-
+                                    TolerationSeconds represents the period of time the toleration (which must be
+                                    of effect NoExecute, otherwise this field is ignored) tolerates the taint. By default,
+                                    it is not set, which means tolerate the taint forever (do not evict). Zero and
+                                    negative values will be treated as 0 (evict immediately) by the system.
+                                  format: int64
+                                  type: integer
+                                value:
+                                  description: |-
+                                    Value is the taint value the toleration matches to.
+                                    If the operator is Exists, the value should be empty, otherwise just a regular string.
+                                  type: string
+                              type: object
+                            maxItems: 64
+                            type: array
+                            x-kubernetes-list-type: atomic
+                        type: object
                       verify:
                         description: |-
                           Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
