@@ -111,7 +111,7 @@ lint: lint-packages $(GOLANGCI_LINT) ## check formatting, and run shellcheck, ve
 	@$(STAGE) 'verify: vet and lint' $(WITH_ROCKSDB) $(LINT) --build-tags $(ROCKSDB_TAGS) ./...
 	@$(STAGE) 'verify: lint the build without RocksDB' $(LINT) --build-tags $(GO_TAGS) $(WITHOUT_ROCKSDB)
 
-MODULES := . hack/tools hack/test/s3server hack/generate/protobuf hack/cluster/kubernetes/src/kube hack/cluster/kubernetes/src/addons
+MODULES := . hack/tools hack/test/s3server hack/test/gcsserver hack/generate/protobuf hack/cluster/kubernetes/src/kube hack/cluster/kubernetes/src/addons
 GENERATED := server/rpc/metastorepb api/v1alpha1/zz_generated.deepcopy.go config/crd/bases config/rbac/role.yaml \
              charts/metastore/files hack/build/image/etc/ssl/certs/ca-certificates.crt \
              $(addprefix docs/reference/,crds.md conditions.md commands.md metrics.md) \

@@ -18,7 +18,10 @@ func TestMain(m *testing.M) {
 
 func TestUsersSettingsAreHidden(t *testing.T) {
 	const value = "the user's $value"
-	all := []string{"AWS_PROFILE", "ETCDCTL_ENDPOINTS", "ETCD_WAL_DIR", "HELM_KUBEAPISERVER", "USE_EXISTING_CLUSTER"}
+	all := []string{
+		"AWS_PROFILE", "AZURE_CLIENT_ID", "GOOGLE_APPLICATION_CREDENTIALS", "GCE_METADATA_HOST", "ETCDCTL_ENDPOINTS",
+		"ETCD_WAL_DIR", "HELM_KUBEAPISERVER", "USE_EXISTING_CLUSTER",
+	}
 	for _, name := range all {
 		t.Setenv(name, value)
 	}
@@ -27,7 +30,7 @@ func TestUsersSettingsAreHidden(t *testing.T) {
 	}
 	for arguments, want := range map[string][]string{
 		"test CLUSTER=":           nil,
-		"test CLUSTER=kubeconfig": {"AWS_PROFILE"},
+		"test CLUSTER=kubeconfig": all[:4],
 		"run CLUSTER=":            all,
 	} {
 		cmd := exec.Command("make", append([]string{"-C", "..", "-f", "Makefile", "-f", "-"}, strings.Fields(arguments)...)...)

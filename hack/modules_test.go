@@ -10,7 +10,10 @@ import (
 
 // builtTogether lists the modules that a single make invocation builds. A shared package is compiled only
 // once if they all use the same versions of it and of its dependencies.
-var builtTogether = []string{".", "hack/cluster/kubernetes/src/kube", "hack/cluster/kubernetes/src/addons", "hack/test/s3server"}
+var builtTogether = []string{
+	".", "hack/cluster/kubernetes/src/kube", "hack/cluster/kubernetes/src/addons", "hack/test/s3server",
+	"hack/test/gcsserver",
+}
 
 func TestModulesAgreeOnVersions(t *testing.T) {
 	type use struct{ folder, version string }

@@ -1,8 +1,9 @@
 # The environment, tool paths and compiler flags that all targets share.
 
 # Recipes do not inherit the variables that point servers and clients at the user's own systems, unless
-# they are set on make's command line. `make run` does, and a kubeconfig's credential plugin may need AWS_*.
-INHERITED := ETCD_STORAGE_ENGINE $(if $(filter kubeconfig,$(CLUSTER)),AWS_%)
+# they are set on make's command line. `make run` does, and a kubeconfig's credential plugin may need its
+# cloud's variables.
+INHERITED := ETCD_STORAGE_ENGINE $(if $(filter kubeconfig,$(CLUSTER)),AWS_% AZURE_% GCE_% GOOGLE_%)
 USER_ENV  := $(filter-out $(INHERITED),$(filter $(addsuffix %,$(shell cat hack/test/userenv/prefixes.txt 2>/dev/null)),$(.VARIABLES)))
 $(foreach name,$(USER_ENV),$(if $(filter environment,$(origin $(name))), \
   $(eval unexport $(name)) $(eval run: export $(name) := $$(value $(name)))))
@@ -14,6 +15,9 @@ PROMTOOL       := $(TOOLS)/promtool
 GOTESTSUM      := $(TOOLS)/gotestsum
 GOLANGCI_LINT  := $(TOOLS)/golangci-lint
 S3_SERVER      := $(TOOLS)/versitygw
+GCS_SERVER     := $(TOOLS)/fake-gcs-server
+AZURITE        := $(TOOLS)/azurite/installed
+OBJECT_STORES  := $(S3_SERVER) $(GCS_SERVER) $(AZURITE)
 ENVTEST        := $(METASTORE_CACHE)/envtest
 KREW           := $(TOOLS)/krew
 GOVULNCHECK    := $(TOOLS)/govulncheck

@@ -10,7 +10,7 @@ TEST_PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)'
 RUN_TESTS      = $(WITH_ENVTEST) SPEC_PROCESSES=4 $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
 SOAK_TESTS    := ^TestSoak
-QUICK_TESTS    = $(RUN_TESTS) -skip '$(if $(SOAK),,$(SOAK_TESTS)|)$(S3_TESTS)'
+QUICK_TESTS    = $(RUN_TESTS) -skip '$(if $(SOAK),,$(SOAK_TESTS)|)$(OBJECT_STORE_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
 COMMAND_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
 SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup \
@@ -42,13 +42,13 @@ test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... 
 
 # A shallow clone lacks the released commit, so it skips the upgrade test.
 .PHONY: test-system
-test-system: ## run the installation tests, short versions of faults, overload, large and upgrade-test, and backup tests against a real S3 server
+test-system: ## run the installation tests, short versions of faults, overload, large and upgrade-test, and backup tests against an S3 server and emulators of Azure and Google Cloud Storage
 	@hack/build/report.sh $(MAKE) test-system-stages
 
 .PHONY: test-system-stages
-test-system-stages: test-packages $(GOTESTSUM) $(S3_SERVER)
+test-system-stages: test-packages $(GOTESTSUM) $(OBJECT_STORES)
 	@git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null && $(MAKE) $(RELEASED_SERVER) || [ $$? = 128 ] || exit 1
-	@hack/test/beside.sh '$(MAKE) test-install' "hack/test/beside.sh '$(MAKE) test-s3' '$(MAKE) test-members'"
+	@hack/test/beside.sh '$(MAKE) test-install' "hack/test/beside.sh '$(MAKE) test-object-stores' '$(MAKE) test-members'"
 
 # test-install tests the charts, CRDs and documentation with helm and kubectl. It is part of
 # test-system rather than test, because its tools take minutes to build.
@@ -58,11 +58,11 @@ test-install: install-test-tools $(GOTESTSUM)
 INSTALL_TESTS = $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
 RELEASE_TESTS := ^TestRelease
 
-.PHONY: test-s3
-test-s3: packages $(GOTESTSUM) $(S3_SERVER)
-	@$(STAGE) 'test: backups to S3' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(S3_TESTS)' ./server/cmd/metastore
-# `make test` skips these tests, because they need an S3 server that takes minutes to build.
-S3_TESTS := TestBackup.*S3
+.PHONY: test-object-stores
+test-object-stores: packages $(GOTESTSUM) $(OBJECT_STORES)
+	@$(STAGE) 'test: backups to object stores' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(OBJECT_STORE_TESTS)' ./server/cmd/metastore ./server/backup/destination
+# `make test` skips these tests, because their servers take minutes to build, and Azurite needs Node.js.
+OBJECT_STORE_TESTS := TestBackup.*S3|TestEmulated
 
 .PHONY: test-members
 test-members: test-packages kube-assets $(GOTESTSUM)
@@ -73,7 +73,7 @@ test-members: test-packages kube-assets $(GOTESTSUM)
 # CPU-bound and would miss their deadlines, so -parallel overrides that. Ginkgo rejects the flag, but does not
 # see it with SPEC_PROCESSES.
 .PHONY: race
-race: test-packages artifact-test-tools $(S3_SERVER) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
+race: test-packages artifact-test-tools $(OBJECT_STORES) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
 	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets SPEC_PROCESSES=2 $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m -parallel 4 $(RACE)
 RACE ?= ./api/... ./hack/... ./operator/... ./server/...
 

@@ -82,3 +82,11 @@ $(RELEASED_SERVER): | static-packages
 $(S3_SERVER): hack/test/s3server/go.mod hack/test/s3server/go.sum | require-go
 	@$(STAGE) 'tools: an S3 server for tests (once, about 3 minutes on two cores)' go build -C hack/test/s3server -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/versity/versitygw/cmd/versitygw
 	@touch $@
+
+# disable_grpc_modules leaves out gRPC's xDS support, a fifth of the packages.
+$(GCS_SERVER): hack/test/gcsserver/go.mod hack/test/gcsserver/go.sum | require-go
+	@$(STAGE) 'tools: a Google Cloud Storage emulator (once, about a minute)' go build -C hack/test/gcsserver -tags $(GO_TAGS),disable_grpc_modules -ldflags '-s -w' -o $(TOOLS)/ github.com/fsouza/fake-gcs-server
+	@touch $@
+
+$(AZURITE): hack/test/azurite/package-lock.json
+	@$(STAGE) 'tools: an Azure Blob Storage emulator' hack/test/azurite.sh $(@D)

@@ -42,9 +42,7 @@ func newRestoreArgs(o RestoreOptions, from destination.Store) restoreArgs {
 		"--initial-cluster-token":       o.MemberConfig.InitialClusterToken,
 		"--initial-advertise-peer-urls": strings.Join(peerURLs, ","),
 	}
-	if _, local := from.LocalPath(o.BackupName); !local {
-		r["--s3-endpoint"] = o.Source.S3.Endpoint
-	}
+	maps.Copy(r, o.Source.EndpointArgs())
 	if o.RecoveryTarget.Revision != 0 {
 		r["--until-revision"] = strconv.FormatInt(o.RecoveryTarget.Revision, 10)
 	}

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"path"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -23,20 +22,8 @@ import (
 )
 
 const (
-	// uploadPartBytes is the part size of a multipart upload. One part is held in memory at a time. Larger parts
-	// are used if the upload would otherwise exceed maxUploadParts.
-	uploadPartBytes = 16 << 20
-	maxUploadParts  = 9_000
-	// maxRequestAttempts is how many times a request is sent when the network or the object store fails.
-	maxRequestAttempts = 12
-	// maxAccessCheckAttempts limits the attempts of the initial access check. It is lower than
-	// maxRequestAttempts, because failing at that stage loses no work.
-	maxAccessCheckAttempts = 4
-	// maxRetryBackoff is the longest delay between two attempts of a request. Together, the attempts last
-	// about a minute, which an overloaded or restarting object store needs to recover.
-	maxRetryBackoff = 10 * time.Second
-	// responseHeaderTimeout limits how long the object store may take to start its response.
-	responseHeaderTimeout = time.Minute
+	// maxUploadParts stays below the limit of 10,000 parts in a multipart upload.
+	maxUploadParts = 9_000
 	// conflictRetryDelay is the delay before a manifest is uploaded again after an HTTP 409 response.
 	conflictRetryDelay = time.Second
 )
@@ -45,7 +32,8 @@ func init() { minio.DefaultRetryCap = maxRetryBackoff } // minio has no per-clie
 
 // bucketStore is a Store in an S3-compatible object store.
 type bucketStore struct {
-	name, keyPrefix      string
+	objectStore
+	name                 string
 	serverSideEncryption encrypt.ServerSide // nil selects the bucket's default encryption
 	transport            *s3Transport
 	// regionClients holds one client for each region that the bucket may be in, in the order in which
@@ -57,7 +45,8 @@ type bucketStore struct {
 }
 
 func newBucketStore(name, prefix string, o S3Options) (b *bucketStore, err error) {
-	b = &bucketStore{name: name, keyPrefix: prefix}
+	b = &bucketStore{name: name}
+	b.objectStore = objectStore{bucketURL: "s3://" + name, keyPrefix: prefix, service: b}
 	if b.serverSideEncryption, err = o.serverSideEncryption(); err != nil {
 		return nil, err
 	}
@@ -68,28 +57,11 @@ func newBucketStore(name, prefix string, o S3Options) (b *bucketStore, err error
 	return b, nil
 }
 
-func (b *bucketStore) String() string {
-	return strings.TrimSuffix("s3://"+b.name+"/"+b.keyPrefix, "/")
-}
-
 func (b *bucketStore) client() *minio.Client { return b.activeClient.Load().client }
 
 // isGCS reports whether the bucket is in Google Cloud Storage. Objects are uploaded there in a single
 // request, which cannot be retried and should not stall.
 func (b *bucketStore) isGCS() bool { return s3utils.IsGoogleEndpoint(*b.client().EndpointURL()) }
-
-func (b *bucketStore) objectKey(name string) string { return path.Join(b.keyPrefix, name) }
-
-// rootPrefix returns the key prefix shared by all backups. A bucket policy may restrict listing to this
-// prefix.
-func (b *bucketStore) rootPrefix() string {
-	if b.keyPrefix == "" {
-		return ""
-	}
-	return b.keyPrefix + "/"
-}
-
-func (b *bucketStore) LocalPath(string) (string, bool) { return "", false }
 
 // CheckAccess implements Store. It also selects the region; see S3Options.candidateRegions.
 func (b *bucketStore) CheckAccess(ctx context.Context, _ bool) error {
@@ -131,7 +103,7 @@ func (b *bucketStore) Put(ctx context.Context, name string, r io.Reader, maxByte
 		}
 		size = int64(buffered.Len())
 	} else {
-		o.PartSize = uint64(max(uploadPartBytes, (maxBytes/maxUploadParts/uploadPartBytes+1)*uploadPartBytes))
+		o.PartSize = uint64(partBytesFor(maxBytes, maxUploadParts))
 	}
 	// With checksums enabled, minio buffers each part and each small object in memory, which lets it retry
 	// them. minio also aborts a multipart upload that fails.
@@ -216,39 +188,61 @@ func (b *bucketStore) needsChecksum(size int64) bool {
 	return size >= 0 || !b.isGCS()
 }
 
-// Open implements Store with a single GET request. Closing the reader discards the rest of the response, so a
-// caller that only needs the size does not download the object.
-func (b *bucketStore) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	d, err := startDownload(ctx, minio.Core{Client: b.client()}, b.name, b.objectKey(name))
-	if err != nil {
-		err = b.wrapError("download "+b.objectKey(name), err)
-		if failure.ReasonOf(err) == failure.AccessDenied && b.isObjectMissing(ctx, name) {
-			err = failure.Errorf(failure.NotFound, "%s not found in %s", b.objectKey(name), b)
+// getObject uses minio.Core, because minio.Object sends an extra HEAD request to get the size.
+func (b *bucketStore) getObject(ctx context.Context, key string) (*objectContent, error) {
+	client := minio.Core{Client: b.client()}
+	body, info, _, err := client.GetObject(ctx, b.name, key, minio.GetObjectOptions{})
+	if err == nil && info.Size < 0 { // the size is unknown if a proxy replaced Content-Length with chunked encoding
+		var head minio.ObjectInfo
+		if head, err = client.StatObject(ctx, b.name, key, minio.StatObjectOptions{}); err != nil {
+			_ = body.Close() // the object was only opened, so a close error is harmless
 		}
-		return nil, 0, err
+		info.Size = head.Size
 	}
-	return d, d.objectInfo.Size, nil
+	if err != nil {
+		err = b.wrapError("download "+key, err)
+		if failure.ReasonOf(err) == failure.AccessDenied && b.isObjectMissing(ctx, key) {
+			err = failure.Errorf(failure.NotFound, "%s not found in %s", key, b)
+		}
+		return nil, err
+	}
+	return &objectContent{body: body, sizeBytes: info.Size, version: info.ETag}, nil
+}
+
+func (b *bucketStore) resumeObject(ctx context.Context, key, version string, offset int64) (io.ReadCloser, error) {
+	o := minio.GetObjectOptions{}
+	err := o.SetRange(offset, 0)
+	if err == nil && version != "" {
+		err = o.SetMatchETag(version)
+	}
+	var body io.ReadCloser
+	if err == nil {
+		body, _, _, err = minio.Core{Client: b.client()}.GetObject(ctx, b.name, key, o)
+	}
+	if err != nil {
+		return nil, b.wrapError("resume the download of "+key, err)
+	}
+	return body, nil
 }
 
 // isObjectMissing reports whether a listing of the parent directory succeeds and lacks the object. This check
 // is needed because Amazon S3 responds to a GET of a missing object with 403 instead of 404 if a policy
 // restricts listing to a prefix.
-func (b *bucketStore) isObjectMissing(ctx context.Context, name string) bool {
-	files, err := b.ListBackupFiles(ctx, path.Dir(name))
-	return err == nil && !slices.Contains(files, path.Base(name))
+func (b *bucketStore) isObjectMissing(ctx context.Context, key string) bool {
+	dir, _ := path.Split(key)
+	found := false
+	err := b.listDirectory(ctx, dir, "", func(listed string) error {
+		found = found || listed == key
+		return nil
+	})
+	return err == nil && !found
 }
 
-// Delete implements Store. Most object stores report success for a missing object, but Google Cloud Storage
-// and some others return 404, which is ignored.
-func (b *bucketStore) Delete(ctx context.Context, name string) error {
-	err := b.client().RemoveObject(ctx, b.name, b.objectKey(name), minio.RemoveObjectOptions{})
-	if err == nil {
-		return nil
+func (b *bucketStore) deleteObject(ctx context.Context, key string) error {
+	if err := b.client().RemoveObject(ctx, b.name, key, minio.RemoveObjectOptions{}); err != nil {
+		return b.wrapError("delete "+key, err)
 	}
-	if err = b.wrapError("delete "+b.objectKey(name), err); failure.ReasonOf(err) == failure.NotFound {
-		return nil
-	}
-	return err
+	return nil
 }
 
 // AbortUploads implements Store by aborting incomplete multipart uploads. Many policies forbid this, and some

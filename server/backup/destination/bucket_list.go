@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -16,43 +15,6 @@ const seaweedFSMaxPageSize = 1<<16 - 3
 
 func (b *bucketStore) ListBackupFiles(ctx context.Context, name string) ([]string, error) {
 	return ListFiles(ctx, b, name)
-}
-
-func (b *bucketStore) List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error {
-	prefix := strings.TrimPrefix(b.objectKey(dir)+"/", "./")
-	startAfter := ""
-	if after != "" {
-		startAfter = prefix + after
-	}
-	return b.listDirectory(ctx, prefix, startAfter, func(key string) error {
-		if name, isDir := strings.CutSuffix(strings.TrimPrefix(key, prefix), "/"); name > after {
-			return visit(name, isDir)
-		}
-		return nil
-	})
-}
-
-func (b *bucketStore) ListBackups(ctx context.Context, dir string, visit func(name string) error) error {
-	prefix := b.rootPrefix()
-	if dir != "" {
-		prefix += dir + "/"
-	}
-	var names []string
-	err := b.listTree(ctx, prefix, func(key string) {
-		if name, ok := strings.CutSuffix(strings.TrimPrefix(key, b.rootPrefix()), "/"+ManifestFile); ok {
-			names = append(names, name)
-		}
-	})
-	if err != nil {
-		return err
-	}
-	slices.Sort(names)
-	for _, name := range names {
-		if err := visit(name); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // listDirectory calls visit for each key and common prefix directly under a prefix.

@@ -9,12 +9,15 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"metastore.io/metastore/hack/test/userenv"
 	"metastore.io/metastore/server/backup/failure"
 )
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "16")       // most tests wait for retries; the command line overrides this
 	minio.DefaultRetryUnit = time.Millisecond // shorten the backoff: the tests check only the number of S3 retries
+	firstRetryBackoff = 10 * time.Microsecond
+	userenv.Clear()
 	os.Exit(m.Run())
 }
 

@@ -33,7 +33,7 @@ type iamRoleProvider struct{ credentials.IAM }
 
 func newIAMRoleProvider(variable string) *iamRoleProvider {
 	// The provider needs its own HTTP client, because the S3 client may trust only the object store's CA.
-	r := &iamRoleProvider{credentials.IAM{Client: &http.Client{Timeout: responseHeaderTimeout}}}
+	r := &iamRoleProvider{credentials.IAM{Client: &http.Client{Timeout: stallTimeout}}}
 	if variable == iamRoleEnvVars[0] {
 		r.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
 		r.Region = regionFromEnvironment()

@@ -2,7 +2,6 @@ package destination
 
 import (
 	"cmp"
-	"crypto/tls"
 	"crypto/x509"
 	"net"
 	"net/http"
@@ -161,20 +160,13 @@ func (o S3Options) newTransport(secure bool) (*s3Transport, error) {
 	if err != nil {
 		return nil, failure.WithReason(failure.Failed, err)
 	}
-	t.ResponseHeaderTimeout = responseHeaderTimeout
-	if o.CAFile == "" {
-		return &s3Transport{next: t}, nil
+	t.ResponseHeaderTimeout = 0 // stallGuard covers the wait for a response
+	if o.CAFile != "" {
+		if t.TLSClientConfig, err = newTLSConfig(x509.NewCertPool(), "--s3-ca-file", o.CAFile); err != nil {
+			return nil, err
+		}
 	}
-	pem, err := os.ReadFile(o.CAFile)
-	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "--s3-ca-file: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, failure.Errorf(failure.InvalidArgument, "--s3-ca-file=%s is not valid: the file contains no certificate", o.CAFile)
-	}
-	t.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
-	return &s3Transport{next: t}, nil
+	return &s3Transport{next: &stallGuard{next: t, timeout: stallTimeout}}, nil
 }
 
 // s3Transport detects SeaweedFS from the Server response header, because its listings need a workaround; see

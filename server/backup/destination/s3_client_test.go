@@ -128,12 +128,18 @@ func TestInvalidS3Settings(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", "no-scheme.test")
 	const bucket, endpoint = "s3://backups", "http://127.0.0.1:1"
 	for want, l := range map[string]Location{
-		"AWS_ENDPOINT_URL_S3=no-scheme.test is not valid": {bucket, S3Options{}},
-		"--s3-addressing-style=dns is not valid":          {bucket, S3Options{Endpoint: endpoint, AddressingStyle: "dns"}},
-		"requires an endpoint with a DNS name":            {bucket, S3Options{Endpoint: endpoint, AddressingStyle: "virtual"}},
-		"--s3-sse=kms is not valid":                       {bucket, S3Options{Endpoint: endpoint, SSE: "kms"}},
-		"--s3-sse-kms-key-id=k requires":                  {bucket, S3Options{Endpoint: endpoint, SSE: "AES256", SSEKMSKeyID: "k"}},
-		"do not apply to directory":                       {t.TempDir(), S3Options{SSE: "AES256"}},
+		"AWS_ENDPOINT_URL_S3=no-scheme.test is not valid": {URL: bucket, S3: S3Options{}},
+		"--s3-addressing-style=dns is not valid": {
+			URL: bucket, S3: S3Options{Endpoint: endpoint, AddressingStyle: "dns"},
+		},
+		"requires an endpoint with a DNS name": {
+			URL: bucket, S3: S3Options{Endpoint: endpoint, AddressingStyle: "virtual"},
+		},
+		"--s3-sse=kms is not valid": {URL: bucket, S3: S3Options{Endpoint: endpoint, SSE: "kms"}},
+		"--s3-sse-kms-key-id=k requires": {
+			URL: bucket, S3: S3Options{Endpoint: endpoint, SSE: "AES256", SSEKMSKeyID: "k"},
+		},
+		"do not apply to directory": {URL: t.TempDir(), S3: S3Options{SSE: "AES256"}},
 	} {
 		if _, err := l.Open(); failure.ReasonOf(err) != failure.InvalidArgument || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/url"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -68,23 +69,27 @@ func ListFiles(ctx context.Context, s Store, dir string) (files []string, err er
 	return files, nil
 }
 
+// URLForms lists the forms of Location.URL, for help texts and errors.
+const URLForms = "a directory, s3://BUCKET/PREFIX, azblob://CONTAINER/PREFIX or gs://BUCKET/PREFIX"
+
 // Location is the address of a destination, as given on the command line.
 type Location struct {
-	// URL is a directory path or s3://BUCKET/PREFIX.
-	URL string
-	S3  S3Options
+	// URL has one of URLForms. Its scheme selects the options that apply.
+	URL   string
+	S3    S3Options
+	Azure AzureOptions
+	GCS   GCSOptions
 }
 
 // Open validates the location and returns its Store. It does not access the destination; see
 // Store.CheckAccess.
 func (l Location) Open() (Store, error) {
 	if l.URL == "" {
-		return nil, failure.Errorf(failure.InvalidArgument, "no destination specified: use a directory or s3://BUCKET/PREFIX")
+		return nil, failure.Errorf(failure.InvalidArgument, "no destination specified: use %s", URLForms)
 	}
 	if !strings.Contains(l.URL, "://") {
-		if l.S3.SSE != "" || l.S3.SSEKMSKeyID != "" {
-			return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse and --s3-sse-kms-key-id do not apply to directory %s: they "+
-				"require an s3://BUCKET/PREFIX destination", l.URL)
+		if err := l.refuseS3Encryption("directory " + l.URL); err != nil {
+			return nil, err
 		}
 		dir, err := filepath.Abs(l.URL)
 		if err != nil {
@@ -92,15 +97,57 @@ func (l Location) Open() (Store, error) {
 		}
 		return &directoryStore{rootDir: dir}, nil
 	}
-	u, err := url.Parse(l.URL)
-	if err != nil || u.Scheme != "s3" || u.Host == "" || u.RawQuery != "" || u.User != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "invalid destination %s: must be a directory or s3://BUCKET/PREFIX", l.URL)
+	if strings.Contains(l.URL, "?") { // the error omits the URL, whose query may be a SAS token
+		return nil, failure.Errorf(failure.InvalidArgument,
+			"invalid destination: must be %s, without a query", URLForms)
 	}
-	return newBucketStore(u.Host, strings.Trim(u.Path, "/"), l.S3)
+	u, err := url.Parse(l.URL)
+	if err != nil || !slices.Contains([]string{"s3", "azblob", "gs"}, u.Scheme) || u.Host == "" || u.User != nil {
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid destination %s: must be %s", l.URL, URLForms)
+	}
+	prefix := strings.Trim(u.Path, "/")
+	if u.Scheme == "s3" {
+		return newBucketStore(u.Host, prefix, l.S3)
+	}
+	// Object names are cleaned, so a listing under any other prefix would not find them.
+	if prefix != "" && path.Clean("/"+prefix) != "/"+prefix {
+		return nil, failure.Errorf(failure.InvalidArgument,
+			"invalid destination %s: the prefix has an empty segment, . or ..", l.URL)
+	}
+	if err := l.refuseS3Encryption(l.URL); err != nil {
+		return nil, err
+	}
+	if u.Scheme == "azblob" {
+		return newAzureStore(u.Host, prefix, l.Azure)
+	}
+	return newGCSStore(u.Host, prefix, l.GCS)
 }
 
-// UploadsInSingleRequest reports whether s uploads a whole object in one HTTP request, as for Google Cloud
-// Storage. Such a request cannot be retried, so the reader that supplies its data should not stall.
+// EndpointArgs returns the flags that, together with the URL, determine which object store is meant.
+func (l Location) EndpointArgs() map[string]string {
+	switch scheme, _, isURL := strings.Cut(strings.ToLower(l.URL), "://"); {
+	case !isURL:
+		return nil
+	case scheme == "azblob":
+		return map[string]string{"--azure-account": l.Azure.Account, "--azure-endpoint": l.Azure.Endpoint}
+	case scheme == "gs":
+		return map[string]string{"--gcs-endpoint": l.GCS.Endpoint}
+	}
+	return map[string]string{"--s3-endpoint": l.S3.Endpoint}
+}
+
+// refuseS3Encryption fails if server-side encryption is requested, which only S3 would apply.
+func (l Location) refuseS3Encryption(destination string) error {
+	if l.S3.SSE == "" && l.S3.SSEKMSKeyID == "" {
+		return nil
+	}
+	return failure.Errorf(failure.InvalidArgument,
+		"--s3-sse and --s3-sse-kms-key-id do not apply to %s: they require an s3://BUCKET/PREFIX destination",
+		destination)
+}
+
+// UploadsInSingleRequest reports whether s uploads a whole object in one HTTP request, as for the S3 API of
+// Google Cloud Storage. Such a request cannot be retried, so the reader that supplies its data should not stall.
 func UploadsInSingleRequest(s Store) bool {
 	b, ok := s.(*bucketStore)
 	return ok && b.isGCS()

@@ -39,9 +39,17 @@ func newBackupCommand() *cobra.Command {
 		Short: "Take, verify and restore backups of a running cluster",
 		Long: `Take, verify and restore backups of a running cluster.
 
-A destination is a directory or s3://BUCKET/PREFIX. S3 credentials are read from
-AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. If they are not
-set, the IAM role of the pod's service account is used on Amazon EKS.`,
+A destination is a directory or one of these URLs, with its credentials:
+
+s3://BUCKET/PREFIX
+  AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. If they are
+  not set, the IAM role of the pod's service account is used on Amazon EKS.
+azblob://CONTAINER/PREFIX
+  --azure-workload-identity, AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN, or
+  AZURE_CLIENT_SECRET with AZURE_TENANT_ID and AZURE_CLIENT_ID.
+gs://BUCKET/PREFIX
+  --gcs-workload-identity, or a service account key in --gcs-credentials-file
+  or GOOGLE_APPLICATION_CREDENTIALS.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -10,12 +12,15 @@ import (
 	"github.com/spf13/pflag"
 
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/cmd/metastore/cliflag"
 )
 
 func (f *backupFlags) registerDestinationFlags(fs *pflag.FlagSet, flag, description string) {
-	fs.StringVar(&f.location.URL, flag, "", description+": a directory or s3://BUCKET/PREFIX.")
+	fs.StringVar(&f.location.URL, flag, "", description+": "+destination.URLForms+".")
 	cliflag.Group(fs, "S3 flags", f.registerS3Flags)
+	cliflag.Group(fs, "Azure Blob Storage flags", f.registerAzureFlags)
+	cliflag.Group(fs, "Google Cloud Storage flags", f.registerGCSFlags)
 }
 
 func (f *backupFlags) registerS3Flags(fs *pflag.FlagSet) {
@@ -29,6 +34,26 @@ func (f *backupFlags) registerS3Flags(fs *pflag.FlagSet) {
 	fs.StringVar(&f.location.S3.SSE, "s3-sse", "",
 		"Server-side encryption of uploaded objects: AES256 or aws:kms (default: the bucket's setting).")
 	fs.StringVar(&f.location.S3.SSEKMSKeyID, "s3-sse-kms-key-id", "", "KMS key for --s3-sse=aws:kms (default: the object store's key).")
+}
+
+func (f *backupFlags) registerAzureFlags(fs *pflag.FlagSet) {
+	o := &f.location.Azure
+	fs.StringVar(&o.Account, "azure-account", "", "Name of the storage account (default $AZURE_STORAGE_ACCOUNT).")
+	fs.StringVar(&o.Endpoint, "azure-endpoint", "",
+		"URL of the account's Blob service (default https://ACCOUNT.blob.core.windows.net).")
+	fs.BoolVar(&o.WorkloadIdentity, "azure-workload-identity", false,
+		"Authenticate with the pod's Microsoft Entra Workload ID instead of a secret.")
+	fs.StringVar(&o.CAFile, "azure-ca-file", "", "CA bundle to trust in addition to the system's CAs.")
+}
+
+func (f *backupFlags) registerGCSFlags(fs *pflag.FlagSet) {
+	o := &f.location.GCS
+	fs.StringVar(&o.CredentialsFile, "gcs-credentials-file", "",
+		"File with a service account key in JSON (default $GOOGLE_APPLICATION_CREDENTIALS).")
+	fs.BoolVar(&o.WorkloadIdentity, "gcs-workload-identity", false,
+		"Authenticate through the metadata server of GKE or Compute Engine instead of with a key.")
+	fs.StringVar(&o.Endpoint, "gcs-endpoint", "", "URL of the service (default https://storage.googleapis.com).")
+	fs.StringVar(&o.CAFile, "gcs-ca-file", "", "CA bundle to trust in addition to the system's CAs.")
 }
 
 // resolveConnection sets f.connection, if cmd connects to a cluster.
@@ -58,12 +83,28 @@ func (f *backupFlags) resolveConnection(cmd *cobra.Command) error {
 
 // readEnvironment reads the object store's credentials and proxy settings from the environment.
 func (f *backupFlags) readEnvironment() error {
-	// Trim the S3 credentials: a Secret created from a file often ends with a newline, which is never part of
-	// them.
+	// Trim the credentials: a Secret created from a file often ends with a newline, which is never part of them.
+	getenv := func(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 	s3 := &f.location.S3
-	s3.AccessKeyID = strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID"))
-	s3.SecretAccessKey = strings.TrimSpace(os.Getenv("AWS_SECRET_ACCESS_KEY"))
-	s3.SessionToken = strings.TrimSpace(os.Getenv("AWS_SESSION_TOKEN"))
+	s3.AccessKeyID = getenv("AWS_ACCESS_KEY_ID")
+	s3.SecretAccessKey = getenv("AWS_SECRET_ACCESS_KEY")
+	s3.SessionToken = getenv("AWS_SESSION_TOKEN")
+
+	azure := &f.location.Azure
+	azure.Account = cmp.Or(azure.Account, getenv("AZURE_STORAGE_ACCOUNT"))
+	azure.AccountKey = getenv("AZURE_STORAGE_KEY")
+	azure.SASToken = getenv("AZURE_STORAGE_SAS_TOKEN")
+	azure.TenantID = getenv("AZURE_TENANT_ID")
+	azure.ClientID = getenv("AZURE_CLIENT_ID")
+	azure.ClientSecret = getenv("AZURE_CLIENT_SECRET")
+	azure.FederatedTokenFile = getenv("AZURE_FEDERATED_TOKEN_FILE")
+	azure.AuthorityHost = getenv("AZURE_AUTHORITY_HOST")
+
+	gcs := &f.location.GCS
+	if gcs.WorkloadIdentity && gcs.CredentialsFile != "" {
+		return errors.New("--gcs-workload-identity and --gcs-credentials-file cannot be combined")
+	}
+	gcs.CredentialsFile = cmp.Or(gcs.CredentialsFile, getenv("GOOGLE_APPLICATION_CREDENTIALS"))
 
 	if !strings.Contains(f.location.URL, "://") {
 		return nil

@@ -11,15 +11,7 @@ import (
 // is missing, it is built from the package pkg of the Go module in moduleDir.
 func HelperBinaryPath(t *testing.T, moduleDir, pkg string) string {
 	t.Helper()
-	cache := os.Getenv("METASTORE_CACHE")
-	if cache == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			t.Fatal(err)
-		}
-		cache = filepath.Join(home, ".cache", "metastore")
-	}
-	binary := filepath.Join(cache, "tools", filepath.Base(pkg))
+	binary := filepath.Join(ToolsDir(t), filepath.Base(pkg))
 	if _, err := os.Stat(binary); err == nil {
 		return binary
 	}
@@ -29,4 +21,18 @@ func HelperBinaryPath(t *testing.T, moduleDir, pkg string) string {
 		t.Fatalf("build %s: %v\n%s", pkg, err, out)
 	}
 	return binary
+}
+
+// ToolsDir returns the directory in which make caches the tools of tests.
+func ToolsDir(t *testing.T) string {
+	t.Helper()
+	cache := os.Getenv("METASTORE_CACHE")
+	if cache == "" {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			t.Fatal(err)
+		}
+		cache = filepath.Join(home, ".cache", "metastore")
+	}
+	return filepath.Join(cache, "tools")
 }
