@@ -215,7 +215,8 @@ type MetaStoreBackupStatus struct {
 	// +optional
 	Artifact string `json:"artifact,omitempty"`
 
-	// Location is the URL of the artifact: pvc://CLAIM/ARTIFACT or s3://BUCKET/PREFIX/ARTIFACT.
+	// Location is the URL of the artifact: pvc://CLAIM/ARTIFACT, or BUCKET/PREFIX/ARTIFACT after s3://,
+	// azblob:// or gs://.
 	//
 	// +optional
 	Location string `json:"location,omitempty"`

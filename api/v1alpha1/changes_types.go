@@ -34,7 +34,8 @@ type ChangesStatus struct {
 	// schedule's UID.
 	Artifact string `json:"artifact"`
 
-	// Location is the URL of the archive: pvc://CLAIM/ARTIFACT or s3://BUCKET/PREFIX/ARTIFACT.
+	// Location is the URL of the archive: pvc://CLAIM/ARTIFACT, or BUCKET/PREFIX/ARTIFACT after s3://,
+	// azblob:// or gs://.
 	Location string `json:"location"`
 
 	// From is the start of the recovery window. It is unset while the archive is empty.

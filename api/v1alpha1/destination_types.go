@@ -2,11 +2,11 @@ package v1alpha1
 
 import "k8s.io/apimachinery/pkg/api/resource"
 
-// BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+// BackupDestination is where backups are stored: a PVC or an object store. Each backup has its own
 // directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
 // name of the MetaStoreKeyspace replaces CLUSTER.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.pvc) != has(self.objectStore)",messageExpression="'a destination has %s; must have exactly one of pvc and objectStore'.format([has(self.pvc) ? 'pvc and objectStore' : 'neither'])"
+// +kubebuilder:validation:XValidation:rule="(has(self.pvc) ? 1 : 0) + (has(self.objectStore) ? 1 : 0) + (has(self.azureBlob) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1",message="a destination must have exactly one of pvc, objectStore, azureBlob and gcs"
 type BackupDestination struct {
 	// PVC stores backups on a volume in the backup's namespace.
 	//
@@ -17,6 +17,16 @@ type BackupDestination struct {
 	//
 	// +optional
 	ObjectStore *ObjectStoreDestination `json:"objectStore,omitempty"`
+
+	// AzureBlob stores backups in Azure Blob Storage.
+	//
+	// +optional
+	AzureBlob *AzureBlobDestination `json:"azureBlob,omitempty"`
+
+	// GCS stores backups in Google Cloud Storage.
+	//
+	// +optional
+	GCS *GCSDestination `json:"gcs,omitempty"`
 }
 
 // PVCDestination is a directory on a PVC.

@@ -13,7 +13,10 @@ import (
 const annotationRecipientsHash = "metastore.io/recipients-hash"
 
 // archiveOutputFlags are the archiver flags that determine the archive's destination, encryption and retention.
-var archiveOutputFlags = []string{"--to", "--s3-endpoint", "--s3-sse", "--s3-sse-kms-key-id", "--age-recipients-file", "--keep"}
+var archiveOutputFlags = []string{
+	"--to", "--s3-endpoint", "--s3-sse", "--s3-sse-kms-key-id", "--azure-account", "--azure-endpoint", "--gcs-endpoint",
+	"--age-recipients-file", "--keep",
+}
 
 // WritesSameArchiveAs reports whether the live Deployment writes the same archive, with the same encryption
 // and retention, as the desired Deployment. Only the builder's Schedule and AgeRecipientsHash have to be set.

@@ -28,6 +28,8 @@ type PodFragment struct {
 	Env          []corev1.EnvVar
 	Volumes      []corev1.Volume
 	VolumeMounts []corev1.VolumeMount
+	// Labels are added to the pod.
+	Labels map[string]string
 	// ServiceAccountName is the service account that the pod needs. If it is empty, the pod uses the same
 	// service account as the cluster's members.
 	ServiceAccountName string
@@ -42,6 +44,9 @@ func (p PodFragment) Merge(others ...PodFragment) PodFragment {
 		p.Env = append(p.Env, o.Env...)
 		p.Volumes = append(p.Volumes, o.Volumes...)
 		p.VolumeMounts = append(p.VolumeMounts, o.VolumeMounts...)
+		if len(o.Labels) > 0 {
+			p.Labels = mergeMaps(p.Labels, o.Labels)
+		}
 		p.ServiceAccountName = cmp.Or(p.ServiceAccountName, o.ServiceAccountName)
 		p.UsesSharedPVC = p.UsesSharedPVC || o.UsesSharedPVC
 	}
@@ -78,10 +83,18 @@ func DestinationFragment(d v1alpha1.BackupDestination, flag string, access Desti
 			VolumeMounts: []corev1.VolumeMount{{Name: backupVolumeName, MountPath: backupMountPath, ReadOnly: access != AccessWrite}},
 		}
 	}
-	s := d.ObjectStore
-	if s == nil {
-		return PodFragment{}
+	switch {
+	case d.ObjectStore != nil:
+		return s3Fragment(d.ObjectStore, flag, access)
+	case d.AzureBlob != nil:
+		return azureBlobFragment(d.AzureBlob, flag)
+	case d.GCS != nil:
+		return gcsFragment(d.GCS, flag)
 	}
+	return PodFragment{}
+}
+
+func s3Fragment(s *v1alpha1.ObjectStoreDestination, flag string, access DestinationAccess) PodFragment {
 	parts := PodFragment{
 		Args:               []string{flag + "=" + bucketURL(s), "--s3-endpoint=" + s.Endpoint},
 		ServiceAccountName: s.ServiceAccountName,
@@ -107,12 +120,17 @@ func DestinationFragment(d v1alpha1.BackupDestination, flag string, access Desti
 		}
 	}
 	parts.Env = append(parts.Env, proxyEnv(s.Proxy)...)
-	if s.CASecretRef != nil {
-		ca := secretMountFragment("store-ca", s.CASecretRef.Name, objectStoreCAMountPath)
-		ca.Args = []string{"--s3-ca-file=" + objectStoreCAMountPath + "/" + v1alpha1.StoreKeyCA}
-		parts = parts.Merge(ca)
+	return parts.Merge(storeCAFragment(s.CASecretRef, "--s3-ca-file"))
+}
+
+// storeCAFragment mounts the CA of an object store, if there is one, and passes it in the given flag.
+func storeCAFragment(secret *v1alpha1.SecretRef, flag string) PodFragment {
+	if secret == nil {
+		return PodFragment{}
 	}
-	return parts
+	ca := secretMountFragment("store-ca", secret.Name, objectStoreCAMountPath)
+	ca.Args = []string{flag + "=" + objectStoreCAMountPath + "/" + v1alpha1.StoreKeyCA}
+	return ca
 }
 
 // proxyEnv returns the standard HTTP proxy environment variables. NO_PROXY covers the members' DNS names,
@@ -147,6 +165,10 @@ func ArtifactURL(d v1alpha1.BackupDestination, artifact string) string {
 		return "pvc://" + d.PVC.ClaimName + "/" + artifact
 	case d.ObjectStore != nil:
 		return bucketURL(d.ObjectStore) + "/" + artifact
+	case d.AzureBlob != nil:
+		return azureBlobURL(d.AzureBlob) + "/" + artifact
+	case d.GCS != nil:
+		return gcsURL(d.GCS) + "/" + artifact
 	}
 	return artifact
 }

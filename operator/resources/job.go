@@ -111,11 +111,12 @@ func jobPodFailurePolicy() *batchv1.PodFailurePolicy {
 	}}
 }
 
-func (j JobBuilder) podMetadata() v1alpha1.PodMetadata {
-	if j.PodOverlay == nil || j.PodOverlay.Metadata == nil {
-		return v1alpha1.PodMetadata{}
+func (j JobBuilder) podMetadata() (m v1alpha1.PodMetadata) {
+	if j.PodOverlay != nil && j.PodOverlay.Metadata != nil {
+		m = *j.PodOverlay.Metadata
 	}
-	return *j.PodOverlay.Metadata
+	m.Labels = mergeMaps(m.Labels, j.PodFragment.Labels)
+	return m
 }
 
 func (j JobBuilder) podSpec() corev1.PodSpec {

@@ -123,10 +123,270 @@ spec:
                 type: string
               destination:
                 description: |-
-                  BackupDestination is where backups are stored: a PVC or an S3-compatible bucket. Each backup has its own
+                  BackupDestination is where backups are stored: a PVC or an object store. Each backup has its own
                   directory, NAMESPACE/CLUSTER/BACKUP/ID, so clusters can share a destination. For a keyspace backup, the
                   name of the MetaStoreKeyspace replaces CLUSTER.
                 properties:
+                  azureBlob:
+                    description: AzureBlob stores backups in Azure Blob Storage.
+                    properties:
+                      account:
+                        description: Account is the name of the storage account.
+                        maxLength: 24
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''account is %s; must be 3 to 24 lower-case
+                            letters and digits''.format([self])'
+                          rule: self.matches('^[a-z0-9]{3,}$')
+                      caSecretRef:
+                        description: CASecretRef references a Secret whose ca.crt
+                          is trusted in addition to the public CAs.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      container:
+                        description: Container is the name of an existing container.
+                        maxLength: 63
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''container is %s; must be 3 to 63 lower-case
+                            letters, digits and single dashes''.format([self])'
+                          rule: self.size() >= 3 && self.matches('^[a-z0-9]+(-[a-z0-9]+)*$')
+                      credentialsSecretRef:
+                        description: |-
+                          CredentialsSecretRef references a Secret with one of: account-key; sas-token; or tenant-id, client-id
+                          and client-secret.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      endpoint:
+                        description: Endpoint is the URL of the account's Blob service.
+                          Defaults to https://ACCOUNT.blob.core.windows.net.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: endpoint is not valid; must be a URL without a
+                            query, such as https://ACCOUNT.blob.core.usgovcloudapi.net
+                          rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?(/[a-z0-9]*)?$')
+                      prefix:
+                        description: Prefix is the directory for backups within the
+                          container. Defaults to the root.
+                        maxLength: 256
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''prefix is %s; must be a relative path
+                            of letters, digits, dots, dashes and underscores, such
+                            as backups/store''.format([self])'
+                          rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
+                            && !self.matches('(^|/)[.][.]?(/|$)')
+                      proxy:
+                        description: Proxy is the proxy through which Jobs and the
+                          archiver reach Azure.
+                        properties:
+                          noProxy:
+                            description: |-
+                              NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                              .svc always do.
+                            maxLength: 4096
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''proxy.noProxy is %s; must be a
+                                list such as .example.org,10.0.0.0/8''.format([self])'
+                              rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
+                          url:
+                            description: URL of the proxy, such as http://proxy.example.org:3128.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy.url is not valid; must be a URL such
+                                as http://proxy.example.org:3128; use urlSecretRef
+                                for a URL with credentials
+                              rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
+                          urlSecretRef:
+                            description: |-
+                              URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                              http://USER:PASSWORD@HOST:PORT.
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - messageExpression: '''proxy has %s; must have exactly one
+                            of url and urlSecretRef''.format([has(self.url) ? ''url
+                            and urlSecretRef'' : ''neither''])'
+                          rule: has(self.url) != has(self.urlSecretRef)
+                      workloadIdentity:
+                        description: WorkloadIdentity authenticates with Microsoft
+                          Entra Workload ID.
+                        properties:
+                          serviceAccountName:
+                            description: ServiceAccountName is the Kubernetes service
+                              account that is bound to the identity.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - serviceAccountName
+                        type: object
+                    required:
+                    - account
+                    - container
+                    type: object
+                    x-kubernetes-validations:
+                    - message: azureBlob must have exactly one of credentialsSecretRef
+                        and workloadIdentity
+                      rule: has(self.credentialsSecretRef) != has(self.workloadIdentity)
+                    - fieldPath: .caSecretRef
+                      message: caSecretRef is set; it requires credentialsSecretRef
+                      rule: '!has(self.workloadIdentity) || !has(self.caSecretRef)'
+                    - fieldPath: .endpoint
+                      message: endpoint is not an https URL of Azure Blob Storage;
+                        any other requires credentialsSecretRef
+                      rule: '!has(self.workloadIdentity) || !has(self.endpoint) ||
+                        self.endpoint.matches(''^https://[a-z0-9.-]+[.]blob[.](core[.](windows[.]net|usgovcloudapi[.]net|chinacloudapi[.]cn)|storage[.]azure[.]net)/?$'')'
+                  gcs:
+                    description: GCS stores backups in Google Cloud Storage.
+                    properties:
+                      bucket:
+                        description: Bucket is the name of an existing bucket.
+                        maxLength: 222
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''bucket is %s; must be at least 3 lower-case
+                            letters, digits, dots, dashes and underscores''.format([self])'
+                          rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                      caSecretRef:
+                        description: CASecretRef references a Secret whose ca.crt
+                          is trusted in addition to the public CAs.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      credentialsSecretRef:
+                        description: CredentialsSecretRef references a Secret with
+                          a service account key under service-account.json.
+                        properties:
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      endpoint:
+                        description: Endpoint is the URL of the service. Defaults
+                          to https://storage.googleapis.com.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: endpoint is not valid; must be a URL without a
+                            path, such as https://storage.europe-west3.rep.googleapis.com
+                          rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
+                      prefix:
+                        description: Prefix is the directory for backups within the
+                          bucket. Defaults to the root.
+                        maxLength: 256
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''prefix is %s; must be a relative path
+                            of letters, digits, dots, dashes and underscores, such
+                            as backups/store''.format([self])'
+                          rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
+                            && !self.matches('(^|/)[.][.]?(/|$)')
+                      proxy:
+                        description: Proxy is the proxy through which Jobs and the
+                          archiver reach Google Cloud.
+                        properties:
+                          noProxy:
+                            description: |-
+                              NoProxy is a comma-separated list of hosts, domains and CIDRs that bypass the proxy. Names ending in
+                              .svc always do.
+                            maxLength: 4096
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''proxy.noProxy is %s; must be a
+                                list such as .example.org,10.0.0.0/8''.format([self])'
+                              rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
+                          url:
+                            description: URL of the proxy, such as http://proxy.example.org:3128.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: proxy.url is not valid; must be a URL such
+                                as http://proxy.example.org:3128; use urlSecretRef
+                                for a URL with credentials
+                              rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
+                          urlSecretRef:
+                            description: |-
+                              URLSecretRef references a Secret with the URL under the key proxy-url, for a proxy with credentials:
+                              http://USER:PASSWORD@HOST:PORT.
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - messageExpression: '''proxy has %s; must have exactly one
+                            of url and urlSecretRef''.format([has(self.url) ? ''url
+                            and urlSecretRef'' : ''neither''])'
+                          rule: has(self.url) != has(self.urlSecretRef)
+                      workloadIdentity:
+                        description: WorkloadIdentity authenticates with Workload
+                          Identity Federation for GKE.
+                        properties:
+                          serviceAccountName:
+                            description: ServiceAccountName is the Kubernetes service
+                              account that is bound to the identity.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - serviceAccountName
+                        type: object
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: gcs must have exactly one of credentialsSecretRef and
+                        workloadIdentity
+                      rule: has(self.credentialsSecretRef) != has(self.workloadIdentity)
+                    - fieldPath: .caSecretRef
+                      message: caSecretRef is set; it requires credentialsSecretRef
+                      rule: '!has(self.workloadIdentity) || !has(self.caSecretRef)'
+                    - fieldPath: .endpoint
+                      message: endpoint is not an https URL of Google Cloud Storage;
+                        any other requires credentialsSecretRef
+                      rule: '!has(self.workloadIdentity) || !has(self.endpoint) ||
+                        self.endpoint.matches(''^https://storage([.][a-z0-9-]+[.]rep|-[a-z0-9]+[.]p)?[.]googleapis[.]com/?$'')'
                   objectStore:
                     description: ObjectStore stores backups in an S3-compatible bucket.
                     properties:
@@ -330,10 +590,10 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''a destination has %s; must have exactly one
-                    of pvc and objectStore''.format([has(self.pvc) ? ''pvc and objectStore''
-                    : ''neither''])'
-                  rule: has(self.pvc) != has(self.objectStore)
+                - message: a destination must have exactly one of pvc, objectStore,
+                    azureBlob and gcs
+                  rule: '(has(self.pvc) ? 1 : 0) + (has(self.objectStore) ? 1 : 0)
+                    + (has(self.azureBlob) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1'
               encryption:
                 description: Encryption of the artifact. Defaults to none.
                 properties:
@@ -584,8 +844,9 @@ spec:
                   and later to delete it.
                 type: string
               location:
-                description: 'Location is the URL of the artifact: pvc://CLAIM/ARTIFACT
-                  or s3://BUCKET/PREFIX/ARTIFACT.'
+                description: |-
+                  Location is the URL of the artifact: pvc://CLAIM/ARTIFACT, or BUCKET/PREFIX/ARTIFACT after s3://,
+                  azblob:// or gs://.
                 type: string
               manifest:
                 description: Manifest describes the artifact. It is set once the backup

@@ -90,3 +90,34 @@ func TestRestoreIsRecognizedByTheLocationOfItsSource(t *testing.T) {
 		t.Errorf("got the IDs %v, want %s among them", recorded, older)
 	}
 }
+
+func TestRestoreFromACloudIsRecognizedByItsLocation(t *testing.T) {
+	for name, destination := range map[string]func(place string, secret *v1alpha1.SecretRef) v1alpha1.BackupDestination{
+		"Azure": func(place string, secret *v1alpha1.SecretRef) v1alpha1.BackupDestination {
+			return v1alpha1.BackupDestination{
+				AzureBlob: &v1alpha1.AzureBlobDestination{
+					Account: place, Container: "backups", CredentialsSecretRef: secret,
+				},
+			}
+		},
+		"GCS": func(place string, secret *v1alpha1.SecretRef) v1alpha1.BackupDestination {
+			return v1alpha1.BackupDestination{
+				GCS: &v1alpha1.GCSDestination{Bucket: place, CredentialsSecretRef: secret},
+			}
+		},
+	} {
+		restoreFrom := func(place, secret string) *v1alpha1.MetaStoreRestore {
+			r := &v1alpha1.MetaStoreRestore{ObjectMeta: metav1.ObjectMeta{Name: "back"}}
+			r.Spec.Source = &v1alpha1.RestoreSource{Artifact: &v1alpha1.ArtifactSource{Name: "a/b/c"}}
+			r.Spec.Source.Artifact.Destination = destination(place, &v1alpha1.SecretRef{Name: secret})
+			return r
+		}
+		recorded := AppendRestore(nil, restoreFrom("backups", "one"))
+		if !ContainsRestore(recorded, restoreFrom("backups", "two")) {
+			t.Errorf("%s: the restore runs again with another Secret", name)
+		}
+		if ContainsRestore(recorded, restoreFrom("other", "one")) {
+			t.Errorf("%s: a restore from another location is skipped", name)
+		}
+	}
+}

@@ -116,6 +116,12 @@ func clearAccessSettings(d *v1alpha1.BackupDestination) {
 	if s := d.ObjectStore; s != nil {
 		d.ObjectStore = &v1alpha1.ObjectStoreDestination{Bucket: s.Bucket, Prefix: s.Prefix}
 	}
+	if s := d.AzureBlob; s != nil {
+		d.AzureBlob = &v1alpha1.AzureBlobDestination{Account: s.Account, Container: s.Container, Prefix: s.Prefix}
+	}
+	if s := d.GCS; s != nil {
+		d.GCS = &v1alpha1.GCSDestination{Bucket: s.Bucket, Prefix: s.Prefix}
+	}
 }
 
 func restoreRequestID(r *v1alpha1.MetaStoreRestore, from *v1alpha1.RestoreSource) string {

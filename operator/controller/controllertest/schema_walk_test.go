@@ -151,6 +151,8 @@ var examples = map[string]string{
 	"destination":      "{pvc: {claimName: backups}}",
 	"preRestoreBackup": "{pvc: {claimName: backups}}",
 	"objectStore":      "{endpoint: 'https://s3.test', bucket: backups, credentialsSecretRef: {name: s3}}",
+	"azureBlob":        "{account: acme, container: backups, credentialsSecretRef: {name: s3}}",
+	"gcs":              "{bucket: backups, credentialsSecretRef: {name: s3}}",
 	"proxy":            "{url: 'http://proxy.test'}",
 	"rocksdb":          "{profile: Custom}",
 	"retention":        "{keepLast: 1}",
@@ -166,6 +168,9 @@ var examples = map[string]string{
 // that it excludes.
 var siblings = map[string]string{
 	"objectStore":        "{pvc: null}",
+	"azureBlob":          "{pvc: null}",
+	"gcs":                "{pvc: null}",
+	"workloadIdentity":   "{credentialsSecretRef: null}",
 	"serviceAccountName": "{credentialsSecretRef: null}",
 	"operatorSecretRef":  "{source: {secretRef: {name: tls}}}",
 	"urlSecretRef":       "{url: null}",

@@ -10,6 +10,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -150,60 +151,38 @@ func (f *inputResolver) resolveDestinationPVC(ctx context.Context) (err error) {
 	return nil
 }
 
-// requiredSecret is a Secret that the spec references, with the keys that it must have.
-type requiredSecret struct {
-	specFieldPath, name string
-	requiredKeys        []string
-}
-
-func (f *inputResolver) requiredSecrets() []requiredSecret {
-	var out []requiredSecret
-	if s := f.Spec.Destination.ObjectStore; s != nil {
-		if s.CredentialsSecretRef != nil {
-			out = append(out, requiredSecret{f.SpecFieldPath + ".destination.objectStore.credentialsSecretRef", s.CredentialsSecretRef.Name,
-				[]string{v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey}})
-		}
-		if s.CASecretRef != nil {
-			out = append(out, requiredSecret{
-				f.SpecFieldPath + ".destination.objectStore.caSecretRef", s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA},
-			})
-		}
-		if p := s.Proxy; p != nil && p.URLSecretRef != nil {
-			out = append(out, requiredSecret{
-				f.SpecFieldPath + ".destination.objectStore.proxy.urlSecretRef", p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL},
-			})
-		}
-	}
+func (f *inputResolver) requiredSecrets() []resources.RequiredSecret {
+	out := resources.DestinationSecrets(f.Spec.Destination, f.SpecFieldPath+".destination")
 	if e := f.Spec.Encryption; e != nil {
 		keys := []string{v1alpha1.EncryptionKeyRecipients}
 		if f.Spec.Verify == v1alpha1.VerifyRestoreTest && !f.ForArchiver {
 			keys = append(keys, v1alpha1.EncryptionKeyIdentity)
 		}
-		out = append(out, requiredSecret{f.SpecFieldPath + ".encryption.secretRef", e.SecretRef.Name, keys})
+		out = append(out,
+			resources.NewRequiredSecret(f.SpecFieldPath+".encryption.secretRef", e.SecretRef.Name, keys...))
 	}
 	return out
 }
 
 func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 	for _, required := range f.requiredSecrets() {
-		s, err := f.getSecret(ctx, required.name)
+		s, err := f.getSecret(ctx, required.Name)
 		if err != nil {
 			return err
 		}
 		if s == nil {
 			f.recordCannotStartReason(true, v1alpha1.ReasonSecretMissing,
-				"%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
+				"%s references Secret %s, which does not exist; create it, or reference another one",
+				required.FieldPath, required.Name)
 			continue
 		}
 		f.hashSecretVersion(s)
-		for _, key := range required.requiredKeys {
-			if key == v1alpha1.EncryptionKeyRecipients {
-				f.AgeRecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
-			}
-			if len(s.Data[key]) == 0 {
-				f.recordCannotStartReason(true, v1alpha1.ReasonSecretInvalid,
-					"Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
-			}
+		if slices.Contains(required.KeySets[0], v1alpha1.EncryptionKeyRecipients) {
+			f.AgeRecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[v1alpha1.EncryptionKeyRecipients]))
+		}
+		if key := required.MissingKey(s); key != "" {
+			f.recordCannotStartReason(true, v1alpha1.ReasonSecretInvalid,
+				"Secret %s, referenced by %s, has no key %s; add it", required.Name, required.FieldPath, key)
 		}
 	}
 	return nil

@@ -167,24 +167,11 @@ func (r *Reconciler) checkJobInputsExist(ctx context.Context, o *observedRestore
 			return err
 		}
 	}
-	var needs []requiredSecret
-	if s := o.backupSource.Destination.ObjectStore; s != nil {
-		if s.CredentialsSecretRef != nil {
-			needs = append(needs, requiredSecret{
-				s.CredentialsSecretRef.Name, []string{v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey},
-			})
-		}
-		if s.CASecretRef != nil {
-			needs = append(needs, requiredSecret{s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA}})
-		}
-		if p := s.Proxy; p != nil && p.URLSecretRef != nil {
-			needs = append(needs, requiredSecret{p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL}})
-		}
-	}
+	needs := resources.DestinationSecrets(o.backupSource.Destination, "")
 	if e := o.backupSource.Encryption; e != nil {
-		needs = append(needs, requiredSecret{e.SecretRef.Name, []string{v1alpha1.EncryptionKeyIdentity}})
+		needs = append(needs, resources.NewRequiredSecret("", e.SecretRef.Name, v1alpha1.EncryptionKeyIdentity))
 		if o.plannerState.PreRestoreBackupRequested {
-			needs = append(needs, requiredSecret{e.SecretRef.Name, []string{v1alpha1.EncryptionKeyRecipients}})
+			needs = append(needs, resources.NewRequiredSecret("", e.SecretRef.Name, v1alpha1.EncryptionKeyRecipients))
 		}
 	}
 	for _, need := range needs {
@@ -195,27 +182,21 @@ func (r *Reconciler) checkJobInputsExist(ctx context.Context, o *observedRestore
 	return nil
 }
 
-type requiredSecret struct {
-	name         string
-	requiredKeys []string
-}
-
-func (r *Reconciler) checkSecretKeys(ctx context.Context, o *observedRestore, need requiredSecret) error {
-	s, err := kube.GetOrNil(ctx, r.APIReader, o.restore, need.name, &corev1.Secret{})
+func (r *Reconciler) checkSecretKeys(ctx context.Context, o *observedRestore, need resources.RequiredSecret) error {
+	s, err := kube.GetOrNil(ctx, r.APIReader, o.restore, need.Name, &corev1.Secret{})
 	if err != nil {
 		return err
 	}
-	for _, key := range need.requiredKeys {
-		if s == nil || len(s.Data[key]) == 0 {
-			o.plannerState.MissingObject = &restore.Failure{
-				Reason:  v1alpha1.ReasonRestoreSecretMissing,
-				Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key),
-			}
-			if key == v1alpha1.EncryptionKeyRecipients {
-				o.plannerState.MissingObject.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
-			}
-			return nil
-		}
+	key := need.MissingKey(s)
+	if key == "" {
+		return nil
+	}
+	o.plannerState.MissingObject = &restore.Failure{
+		Reason:  v1alpha1.ReasonRestoreSecretMissing,
+		Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.Name, key),
+	}
+	if key == v1alpha1.EncryptionKeyRecipients {
+		o.plannerState.MissingObject.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
 	}
 	return nil
 }
