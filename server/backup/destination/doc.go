@@ -8,6 +8,6 @@
 // The object stores share their names, listings and resumed downloads (objectStore), and the detection of stalled
 // requests (stallGuard). Below that, bucketStore uses minio for S3, with workarounds for specific servers. restStore
 // has the retries, paging and uploads for the other two, whose requests azureAPI and gcsAPI build. Tokens come from
-// the vendors' authentication libraries. Their storage clients are not used, because every member would pay for
-// them in binary size and memory, for six kinds of request.
+// the vendors' authentication libraries. Their storage clients are not used: every member would pay for Google's in
+// binary size and memory, and Microsoft's would be a second implementation of restStore's rules.
 package destination
