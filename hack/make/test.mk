@@ -58,6 +58,9 @@ test-install: install-test-tools $(GOTESTSUM)
 INSTALL_TESTS = $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
 RELEASE_TESTS := ^TestRelease
 
+.PHONY: test-s3
+test-s3: test-object-stores
+
 .PHONY: test-object-stores
 test-object-stores: packages $(GOTESTSUM) $(OBJECT_STORES)
 	@$(STAGE) 'test: backups to object stores' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(OBJECT_STORE_TESTS)' ./server/cmd/metastore ./server/backup/destination
