@@ -42,7 +42,11 @@ var creations = []createCase{
 		lines("metadata.name is store-keyspaces", "must not end in -keyspaces"),
 	},
 
-	{"inherited metadata", lines("inheritedMetadata: {labels: {example.org/team: a, app.kubernetes.io/version: v1}, annotations: {b: c d}}"), nil},
+	{
+		"inherited metadata",
+		lines("inheritedMetadata: {labels: {example.org/team: a, app.kubernetes.io/version: v1}, annotations: {b: c d}}"),
+		nil,
+	},
 	{"inherited label of the operator", lines("inheritedMetadata: {labels: {a: b, app.kubernetes.io/instance: x}}"),
 		lines("inheritedMetadata.labels has app.kubernetes.io/instance", "owns that key")},
 	{"inherited annotation of the operator", lines("inheritedMetadata: {annotations: {metastore.io/member-id: x}}"),
@@ -77,12 +81,19 @@ var creations = []createCase{
 		lines("has mountPath /var/lib/metastore/data")},
 	{"mount over the data by a detour", lines(volumeA, "podTemplate.spec.volumeMounts: [{name: a, mountPath: /a/../var/lib/metastore}]"),
 		lines("must be an absolute path")},
-	{"sidecar with the members' keys", lines("podTemplate.spec.sidecars: [{name: s, image: i, volumeMounts: [{name: tls, mountPath: /a}]}]"),
-		lines("sidecar s has volumeMounts that name none")},
+	{
+		"sidecar with the members' keys",
+		lines("podTemplate.spec.sidecars: [{name: s, image: i, volumeMounts: [{name: tls, mountPath: /a}]}]"),
+		lines("sidecar s has volumeMounts that name none"),
+	},
 	{"probe without a handler", lines("podTemplate.spec.sidecars: [{name: s, image: i, livenessProbe: {}}]"), lines("exactly one of exec")},
 	{"probe of port 0", lines("podTemplate.spec.sidecars: [{name: s, image: i, readinessProbe: {httpGet: {port: 0}}}]"),
 		lines("httpGet.port is 0")},
-	{"sidecar with the server's name", lines("podTemplate.spec.sidecars: [{name: metastore, image: i}]"), lines("sidecar name is metastore")},
+	{
+		"sidecar with the server's name",
+		lines("podTemplate.spec.sidecars: [{name: metastore, image: i}]"),
+		lines("sidecar name is metastore"),
+	},
 
 	{"memory engine", lines("engine: Memory"), nil},
 	{"unknown engine", lines("engine: Bolt"), lines("spec.engine", `Unsupported value: "Bolt"`, `"Memory", "RocksDB"`)},

@@ -128,8 +128,8 @@ type PodSpecOverlay struct {
 	// +optional
 	SecurityContext *PodSecurityOverlay `json:"securityContext,omitempty"`
 
-	// Env adds environment variables to the server's container. Jobs get only a literal GODEBUG. Set server flags in
-	// spec.server.config instead of ETCD_ or METASTORE_ variables.
+	// Env adds environment variables to the server's container. Jobs get only the FIPS mode from GODEBUG. Set server
+	// flags in spec.server.config instead of ETCD_ or METASTORE_ variables.
 	//
 	// +optional
 	// +listType=map

@@ -201,8 +201,10 @@ const (
 //
 // These are reasons of the ExternalAccessSecured condition of a MetaStoreCluster.
 const (
-	// ReasonClientsAuthenticated means that clients need TLS, and a certificate or a password.
+	// ReasonClientsAuthenticated means that clients need TLS and a password.
 	ReasonClientsAuthenticated = "ClientsAuthenticated"
+	// ReasonClientCertificatesRequired means that clients need TLS and a certificate.
+	ReasonClientCertificatesRequired = "ClientCertificatesRequired"
 	// ReasonExposureDeferred means that the Service keeps the type ClusterIP until client TLS and authentication
 	// are in effect. If this lasts, see the conditions TLSReady, AuthReady and UpToDate.
 	ReasonExposureDeferred = "ExposureDeferred"

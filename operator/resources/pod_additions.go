@@ -2,6 +2,7 @@ package resources
 
 import (
 	"encoding/json"
+	"regexp"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -74,15 +75,18 @@ func sleepBeforeStop(seconds int64) *corev1.Lifecycle {
 	return &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: seconds}}}
 }
 
-// jobEnvVars returns the one variable of the members that Jobs get too: GODEBUG, which selects FIPS mode. The others
+// fipsModePattern matches a valid FIPS mode in GODEBUG. An invalid one would make every Job panic.
+var fipsModePattern = regexp.MustCompile(`(?:^|,)(fips140=(?:on|only|off))(?:,|$)`)
+
+// jobEnvVars returns the one part of the members' environment that Jobs get too: the FIPS mode. The other variables
 // may hold secrets, which must not reach a tenant's Job.
 func jobEnvVars(overlay *v1alpha1.PodTemplateOverlay) []corev1.EnvVar {
 	if overlay == nil || overlay.Spec == nil {
 		return nil
 	}
 	for _, v := range overlay.Spec.Env {
-		if v.Name == "GODEBUG" && v.ValueFrom == nil {
-			return toEnvVars([]v1alpha1.EnvVar{v})
+		if mode := fipsModePattern.FindStringSubmatch(v.Value); v.Name == "GODEBUG" && mode != nil {
+			return []corev1.EnvVar{{Name: v.Name, Value: mode[1]}}
 		}
 	}
 	return nil

@@ -63,3 +63,11 @@ func TestRejectedSettingsAreRetriedWithOtherVolumes(t *testing.T) {
 		t.Error("the ID does not depend on the mounts")
 	}
 }
+
+func TestJobsGetNoInvalidFIPSMode(t *testing.T) {
+	overlay := customized().Spec.PodTemplate
+	overlay.Spec.Env[0].Value = "fips140=true"
+	if got := jobEnvVars(overlay); got != nil {
+		t.Errorf("the Job has the variables %v", got)
+	}
+}

@@ -2255,8 +2255,8 @@ spec:
                         type: object
                       env:
                         description: |-
-                          Env adds environment variables to the server's container. Jobs get only a literal GODEBUG. Set server flags in
-                          spec.server.config instead of ETCD_ or METASTORE_ variables.
+                          Env adds environment variables to the server's container. Jobs get only the FIPS mode from GODEBUG. Set server
+                          flags in spec.server.config instead of ETCD_ or METASTORE_ variables.
                         items:
                           description: EnvVar is an environment variable.
                           properties:

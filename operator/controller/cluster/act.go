@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -87,7 +88,7 @@ func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan
 	case plan.ApplyStatefulSet:
 		return r.applyStatefulSet(ctx, o, s)
 	case plan.DeleteStatefulSetKeepPods:
-		return kube.DeleteIfUIDMatches(ctx, r.Client, o.statefulSet, client.PropagationPolicy(metav1.DeletePropagationOrphan))
+		return r.deleteStatefulSetKeepPods(ctx, o)
 	case plan.DeletePod, plan.ForceDeletePod:
 		return r.deletePod(ctx, o, s)
 	case plan.AddPodFinalizer, plan.RemovePodFinalizer:
@@ -118,6 +119,22 @@ func (r *Reconciler) deletePod(ctx context.Context, o *observedCluster, s plan.S
 		return kube.DeleteIfUIDMatches(ctx, r.Client, pod, client.GracePeriodSeconds(0))
 	}
 	return kube.DeleteIfUIDMatches(ctx, r.Client, pod)
+}
+
+// deleteStatefulSetKeepPods deletes the StatefulSet only if admission would let it return, because no lost pod is
+// replaced meanwhile. That takes an update, with which the garbage collector removes its finalizer, and a create.
+func (r *Reconciler) deleteStatefulSetKeepPods(ctx context.Context, o *observedCluster) error {
+	dryRun := client.NewDryRunClient(r.Client)
+	if err := kube.PatchIfUIDMatches(ctx, dryRun, o.statefulSet, map[string]any{}); err != nil {
+		return err
+	}
+	// A create passes admission before it fails on the name. The deletion frees what a ResourceQuota counts.
+	err := dryRun.Create(ctx, r.desiredStatefulSet(o, int(statefulSetReplicas(o.statefulSet))))
+	exceedsQuota := strings.Contains(kube.RefusalMessage(err), "exceeded quota")
+	if client.IgnoreAlreadyExists(err) != nil && !exceedsQuota {
+		return err
+	}
+	return kube.DeleteIfUIDMatches(ctx, r.Client, o.statefulSet, client.PropagationPolicy(metav1.DeletePropagationOrphan))
 }
 
 // applyStatefulSet applies the StatefulSet only if it is unchanged since it was observed, so that a replica

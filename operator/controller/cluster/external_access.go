@@ -66,17 +66,26 @@ func (o *observedCluster) requiresClientTLS() bool {
 
 // authenticatesClients reports whether every member demands a password or a client certificate.
 func (o *observedCluster) authenticatesClients() bool {
-	if auth := o.authStatus(); auth != nil && auth.Enabled {
-		return true
-	}
+	auth := o.authStatus()
+	requiresPassword := auth != nil && auth.Enabled
+	return requiresPassword || o.requiresClientCertificates()
+}
+
+// awaitsClientCertificates reports whether the spec secures clients with certificates that are not demanded yet.
+func (o *observedCluster) awaitsClientCertificates() bool {
+	return o.specSecuresClients() && o.specRequiresClientCertificates() && !o.requiresClientCertificates()
+}
+
+// requiresClientCertificates reports whether every member demands a client certificate.
+func (o *observedCluster) requiresClientCertificates() bool {
 	if !o.specRequiresClientCertificates() || !o.requiresClientTLS() {
 		return false
 	}
 	// Pods do not record whether they demand certificates. They do if they are up to date, and still do during a
 	// later rolling restart.
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionExternalAccessSecured)
-	wasSecured := previous != nil && previous.Reason == v1alpha1.ReasonClientsAuthenticated
-	return wasSecured || o.upToDateCondition().Status == metav1.ConditionTrue
+	wereRequired := previous != nil && previous.Reason == v1alpha1.ReasonClientCertificatesRequired
+	return wereRequired || o.upToDateCondition().Status == metav1.ConditionTrue
 }
 
 // externalAccessCondition returns the ExternalAccessSecured condition. ok is false for an internal Service.
@@ -96,6 +105,8 @@ func (o *observedCluster) externalAccessCondition() (c metav1.Condition, ok bool
 	case !o.requiresClientTLS():
 		return kube.FalseCondition(v1alpha1.ReasonPlaintextAllowed,
 			service+" accepts passwords and data in plaintext; set spec.tls.client.mode to Required"), true
+	case o.requiresClientCertificates():
+		return kube.TrueCondition(v1alpha1.ReasonClientCertificatesRequired, "clients of "+service+" need a certificate"), true
 	}
-	return kube.TrueCondition(v1alpha1.ReasonClientsAuthenticated, "clients of "+service+" need TLS and must authenticate"), true
+	return kube.TrueCondition(v1alpha1.ReasonClientsAuthenticated, "clients of "+service+" need TLS and a password"), true
 }

@@ -90,7 +90,9 @@ func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) 
 	}
 	o.fillQuorumRecoveryState()
 	o.fillStorageState()
-	r.fillServerConfigState(o)
+	if err := r.fillServerConfigState(ctx, o); err != nil {
+		return err
+	}
 	return r.findObjectsToApply(ctx, o)
 }
 
@@ -187,6 +189,7 @@ func (r *Reconciler) findObjectsToApply(ctx context.Context, o *observedCluster)
 			r.needsApply(o, statefulSetKey(o), r.desiredStatefulSet(o, int(statefulSetReplicas(o.statefulSet))), o.statefulSet)
 	}
 	o.plannerState.ConfigMapDiffers = o.specErr == nil && r.needsApply(o, configMapKey(o), r.desiredConfigMap(o), o.configMap)
+	o.plannerState.Auth.AwaitsClientCertificates = o.awaitsClientCertificates()
 	return r.compareDesiredAndLiveObjects(ctx, o)
 }
 

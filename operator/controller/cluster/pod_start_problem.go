@@ -27,6 +27,13 @@ func (r *Reconciler) podStartProblem(ctx context.Context, p *corev1.Pod) (string
 
 func containerStartProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
 	isSidecar := s.Name != resources.MemberContainerName
+	// The planner interprets the server's exit code. Between restarts, some kubelets report CrashLoopBackOff, and
+	// others the last exit.
+	hasExitedAgain := s.State.Running == nil && s.LastTerminationState.Terminated != nil
+	if isSidecar && hasExitedAgain && p.DeletionTimestamp == nil {
+		return fmt.Sprintf("sidecar %s of pod %s keeps exiting with code %d, so no client is routed to the member; "+
+			"see kubectl logs -n %s %s -c %s", s.Name, p.Name, containerExitCode(s), p.Namespace, p.Name, s.Name)
+	}
 	if s.State.Waiting == nil {
 		return ""
 	}
@@ -40,11 +47,6 @@ func containerStartProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
 			"registry credentials (spec.podTemplate.spec.imagePullSecrets)", p.Name, imageOf(p, s.Name), field)
 	case "CreateContainerConfigError", "CreateContainerError":
 		return fmt.Sprintf("container %s of pod %s cannot be created: %s", s.Name, p.Name, s.State.Waiting.Message)
-	case "CrashLoopBackOff", "RunContainerError":
-		if isSidecar { // the planner interprets the server's exit code
-			return fmt.Sprintf("sidecar %s of pod %s keeps exiting with code %d, so no client is routed to the member; "+
-				"see kubectl logs -n %s %s -c %s", s.Name, p.Name, containerExitCode(s), p.Namespace, p.Name, s.Name)
-		}
 	}
 	return ""
 }

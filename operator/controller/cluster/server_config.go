@@ -2,20 +2,23 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/resources"
 	"metastore.io/metastore/operator/serverconfig"
 )
 
 // annotationRejectedServerConfig is an annotation of the members' ConfigMap. It holds the ID of the settings that a
-// server has rejected, a space and the server's message. The ConfigMap is applied before the pod template, so the
-// rejection is recorded before the pod that reported it is replaced.
+// server has rejected, the versions of the mounted objects, a space and the server's message. The ConfigMap is applied
+// before the pod template, so the rejection is recorded before the pod that reported it is replaced.
 const annotationRejectedServerConfig = "metastore.io/rejected-server-config"
 
 // exitCodeInvalidFlag is the exit code of a server that rejects a flag or its config file.
@@ -47,7 +50,7 @@ func (s *serverConfigState) recordOn(configMap *metav1.ObjectMeta) {
 
 // fillServerConfigState chooses the settings for the pod template, and tells the planner if those in the spec are
 // rejected.
-func (r *Reconciler) fillServerConfigState(o *observedCluster) {
+func (r *Reconciler) fillServerConfigState(ctx context.Context, o *observedCluster) error {
 	s := &o.serverConfig
 	wanted := serverconfig.FromSpec(&o.cluster.Spec)
 	s.accepted = o.acceptedServerConfig(wanted)
@@ -56,19 +59,57 @@ func (r *Reconciler) fillServerConfigState(o *observedCluster) {
 	if err := wanted.Validate(resources.PodSpecOverlay(&o.cluster.Spec)); err != nil {
 		s.template = s.accepted
 		o.plannerState.ServerConfigError = err.Error()
-		return
+		return nil
 	}
 	id := r.newResourceBuilder(o).ServerConfigID()
-	message := o.serverConfigRejection(id)
+	message := o.rejectionByPod(id)
+	recorded := o.recordedRejection()
+	if message == "" && !strings.HasPrefix(recorded, id) {
+		return nil
+	}
+	// A corrected file deserves another try. Its version is not part of the pod template, which would restart members.
+	versions, err := r.mountedObjectVersions(ctx, o.cluster)
+	if err != nil {
+		return err
+	}
+	if earlier, ok := strings.CutPrefix(recorded, id+versions+" "); ok {
+		message = earlier
+	}
 	if message == "" {
-		return
+		return nil
 	}
 	o.plannerState.ServerConfigError = "the server rejects spec.server.config: " + message
 	// If only a new image rejects the accepted settings, there is nothing to return to.
 	if !maps.Equal(wanted, s.accepted) {
 		s.template = s.accepted
-		s.rejection = id + " " + message
+		s.rejection = id + versions + " " + message
 	}
+	return nil
+}
+
+// mountedObjectVersions returns the resource versions of the Secrets and ConfigMaps in spec.podTemplate, each after
+// a slash.
+func (r *Reconciler) mountedObjectVersions(ctx context.Context, c *v1alpha1.MetaStoreCluster) (string, error) {
+	var versions strings.Builder
+	for _, v := range resources.PodSpecOverlay(&c.Spec).Volumes {
+		object := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "v1"}}
+		key := client.ObjectKey{Namespace: c.Namespace}
+		switch {
+		case v.Secret != nil:
+			object.Kind = "Secret"
+			key.Name = v.Secret.SecretName
+		case v.ConfigMap != nil:
+			object.Kind = "ConfigMap"
+			key.Name = v.ConfigMap.Name
+		default:
+			continue
+		}
+		if err := r.APIReader.Get(ctx, key, object); client.IgnoreNotFound(err) != nil {
+			return "", fmt.Errorf("get %s %s: %w", object.Kind, key.Name, err)
+		}
+		versions.WriteString("/" + object.ResourceVersion)
+	}
+	return versions.String(), nil
 }
 
 // acceptedServerConfig returns wanted if a member serves with these settings, and otherwise the last accepted ones.
@@ -103,13 +144,15 @@ func (o *observedCluster) serverConfigsOfPods() (all []serverconfig.Settings) {
 	return all
 }
 
-// serverConfigRejection returns the message with which a server has rejected the settings with this ID, or "".
-func (o *observedCluster) serverConfigRejection(id string) string {
-	if o.configMap != nil {
-		if message, ok := strings.CutPrefix(o.configMap.Annotations[annotationRejectedServerConfig], id+" "); ok {
-			return message
-		}
+func (o *observedCluster) recordedRejection() string {
+	if o.configMap == nil {
+		return ""
 	}
+	return o.configMap.Annotations[annotationRejectedServerConfig]
+}
+
+// rejectionByPod returns the message with which a pod's server has rejected the settings with this ID, or "".
+func (o *observedCluster) rejectionByPod(id string) string {
 	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
 		if p := o.podsByOrdinal[ordinal]; p.Annotations[resources.AnnotationServerConfigID] == id {
 			if message := invalidFlagMessage(p); message != "" {
@@ -130,6 +173,8 @@ func invalidFlagMessage(p *corev1.Pod) string {
 	const prefix = "\nmetastore: "
 	if i := strings.LastIndex(log, prefix); i >= 0 {
 		log = log[i+len(prefix):]
+	} else if strings.Contains(log, "\ngoroutine ") {
+		return "" // Go exits with the same code after a panic, for example because of an invalid GODEBUG
 	}
 	// The kubelet may mount a stale ConfigMap or Secret at first, which says nothing about the settings.
 	if strings.Contains(log, "no such file or directory") && resources.MentionsOperatorFile(log) {

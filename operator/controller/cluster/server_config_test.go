@@ -16,6 +16,7 @@ func TestOnlyAnInvalidFlagCountsAsRejection(t *testing.T) {
 		{2, "a log line\nmetastore: --a is not valid\n--b is not valid\n", "--a is not valid --b is not valid"},
 		{2, "", "exit code 2"},
 		{2, "metastore: --config-file: open /etc/metastore/members/x-0.1.yaml: no such file or directory\n", ""},
+		{2, "panic: fips140: unknown GODEBUG setting\n\ngoroutine 1 [running]:\n", ""},
 		{7, "metastore: the data is corrupt\n", ""},
 	} {
 		pod := &corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{

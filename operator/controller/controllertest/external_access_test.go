@@ -1,6 +1,8 @@
 package controllertest
 
 import (
+	"strings"
+
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
 	corev1 "k8s.io/api/core/v1"
@@ -63,5 +65,17 @@ var _ = Describe("Access from outside", func() {
 		certificate := f.secret("x-tls").Data["client.crt"]
 		Expect(pki.MissingSubjectAltNames(certificate, "store.example.org", "192.0.2.1", "2001:db8::1")).To(BeEmpty())
 		Expect(f.podIDs()).To(ConsistOf(pods))
+
+		By("replacing the password with client certificates")
+		f.edit(func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.Auth = nil
+			c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
+		})
+		Eventually(secured).WithTimeout(waitTimeout).Should(HavePrefix("True ClientCertificatesRequired"))
+		f.awaitReady()
+		Expect(f.podIDs()).NotTo(ContainElement(BeElementOf(pods)))
+		events := strings.Join(f.events.all(), "\n")
+		Expect(events).To(MatchRegexp(`(?s)restarting pod 0.*disabling authentication`))
+		Expect(events).NotTo(MatchRegexp(`(?s)disabling authentication.*restarting pod 0`))
 	})
 })

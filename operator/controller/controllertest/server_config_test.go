@@ -12,6 +12,8 @@ import (
 	. "github.com/onsi/gomega"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -66,6 +68,20 @@ var _ = Describe("spec.server.config with real members", func() {
 		}
 		Expect(kept).To(Equal(2))
 		Expect(f.statefulSet().Spec.Template.Spec.Containers[0].Args).To(BeEmpty(), "a recreated pod must start")
+
+		By("trying again after a mounted Secret has changed")
+		files := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "files"}}
+		Expect(kube.Create(ctx, files)).To(Succeed())
+		volume := v1alpha1.Volume{Name: "files", Secret: &corev1.SecretVolumeSource{SecretName: files.Name}}
+		f.edit(func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{Volumes: []v1alpha1.Volume{volume}}}
+		})
+		await(v1alpha1.ConditionUpToDate, HavePrefix("True"))
+		awaitRecovery()
+		pods := f.podIDs()
+		patchObject(ctx, files, func(s *corev1.Secret) { s.StringData = map[string]string{"key": "new"} })
+		Eventually(f.podIDs).WithTimeout(waitTimeout).ShouldNot(ConsistOf(pods))
+		awaitRecovery()
 
 		By("rolling out the corrected settings")
 		setConfig(`{"max-request-bytes": 4194304, "enable-pprof": true, "corrupt-check-time": "300ms"}`)

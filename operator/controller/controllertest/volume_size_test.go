@@ -3,11 +3,14 @@ package controllertest
 import (
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
+	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/member"
@@ -83,6 +86,53 @@ var _ = Describe("A volume size", func() {
 		f.awaitReady()
 	})
 })
+
+var _ = DescribeTable("The StatefulSet is not deleted for a new volume size if a policy denies",
+	func(ctx SpecContext, operation admissionregistrationv1.OperationType) {
+		f := newFixture(ctx)
+		f.startOperator()
+		f.create(1)
+		f.awaitReady()
+		uid := f.statefulSet().UID
+		f.denyStatefulSets(operation)
+		f.resize("2Gi")
+		f.awaitStalledWith(v1alpha1.ReasonActionRefused, "recreating the StatefulSet")
+		Expect(f.statefulSet()).To(And(HaveField("UID", uid), HaveField("DeletionTimestamp", BeNil())))
+	},
+	Entry("its creation", admissionregistrationv1.Create),
+	Entry("the update that removes its finalizer", admissionregistrationv1.Update),
+)
+
+// denyStatefulSets installs an admission policy for the namespace, and waits until it is enforced.
+func (f *fixture) denyStatefulSets(operation admissionregistrationv1.OperationType) {
+	GinkgoHelper()
+	name := metav1.ObjectMeta{Name: f.namespace}
+	rule := admissionregistrationv1.RuleWithOperations{
+		Operations: []admissionregistrationv1.OperationType{operation},
+		Rule:       admissionregistrationv1.Rule{APIGroups: []string{"apps"}, APIVersions: []string{"v1"}, Resources: []string{"statefulsets"}},
+	}
+	policy := &admissionregistrationv1.ValidatingAdmissionPolicy{ObjectMeta: name}
+	policy.Spec.Validations = []admissionregistrationv1.Validation{{Expression: "false"}}
+	policy.Spec.MatchConstraints = &admissionregistrationv1.MatchResources{
+		NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: f.namespace}},
+		ResourceRules:     []admissionregistrationv1.NamedRuleWithOperations{{RuleWithOperations: rule}},
+	}
+	binding := &admissionregistrationv1.ValidatingAdmissionPolicyBinding{ObjectMeta: name}
+	binding.Spec.PolicyName = policy.Name
+	binding.Spec.ValidationActions = []admissionregistrationv1.ValidationAction{admissionregistrationv1.Deny}
+	for _, o := range []client.Object{policy, binding} {
+		Expect(kube.Create(f.ctx, o)).To(Succeed())
+		DeferCleanup(func(ctx SpecContext) { Expect(kube.Delete(ctx, o)).To(Succeed()) })
+	}
+	Eventually(func() error {
+		s := f.statefulSet()
+		if operation == admissionregistrationv1.Update {
+			return kube.Update(f.ctx, s, client.DryRunAll)
+		}
+		s.ResourceVersion = ""
+		return kube.Create(f.ctx, s, client.DryRunAll)
+	}).WithTimeout(waitTimeout).Should(MatchError(ContainSubstring("ValidatingAdmissionPolicy")))
+}
 
 var _ = Describe("The PodDisruptionBudget of a hibernated cluster", func() {
 	It("requires no pods until the cluster resumes", func(ctx SpecContext) {

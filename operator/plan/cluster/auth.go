@@ -16,6 +16,8 @@ type AuthState struct {
 	// PasswordAccepted is true if the members accept one of the root passwords that the operator holds.
 	// PasswordUpToDate is true if the accepted password is the desired one.
 	PasswordAccepted, PasswordUpToDate bool
+	// AwaitsClientCertificates is true if the spec requires client certificates, but a member does not yet.
+	AwaitsClientCertificates bool
 	// ProblemReason and ProblemMessage are the condition reason and message (including the remedy) of an
 	// authentication problem. ProblemMessage is empty if there is none.
 	ProblemReason, ProblemMessage string
@@ -52,7 +54,7 @@ func reportRejectedCredentials(w *State) *Decision {
 }
 
 // planAuthChanges enables or disables authentication and rotates the root password. It never disables
-// authentication that someone else enabled.
+// authentication that someone else enabled, or before the client certificates that replace it are required.
 func planAuthChanges(w *State) *Decision {
 	a := w.Auth
 	switch {
@@ -64,7 +66,7 @@ func planAuthChanges(w *State) *Decision {
 	case a.EnabledInSpec && a.PasswordAvailable && a.PasswordAccepted && !a.PasswordUpToDate:
 		return stepDecision(opReconcileObjects, -1, newStep(ChangeRootPassword, -1), v1alpha1.ReasonPasswordDiffers,
 			"updating the root password to match the Secret")
-	case !a.EnabledInSpec && a.EnabledByOperator && a.PasswordAccepted:
+	case !a.EnabledInSpec && a.EnabledByOperator && a.PasswordAccepted && !a.AwaitsClientCertificates:
 		return stepDecision(opReconcileObjects, -1, newStep(DisableAuth, -1), v1alpha1.ReasonAuthDiffers, "disabling authentication")
 	}
 	return nil

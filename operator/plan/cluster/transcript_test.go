@@ -240,6 +240,7 @@ func (f fields) into(w *State) error {
 			EnabledInSpec: f.has("wanted"), PasswordAvailable: f.has("ready"), EnabledByOperator: f.has("kept"),
 			StatusKnown: f.has("known"), Enabled: f.has("enabled"),
 			PasswordAccepted: f.has("accepted"), PasswordUpToDate: f.has("current"),
+			AwaitsClientCertificates: f.has("awaits-certificates"),
 		}
 	case "auth-trouble":
 		w.Auth.ProblemReason, w.Auth.ProblemMessage = f.rest[0], strings.Join(f.rest[1:], " ")

@@ -1,6 +1,10 @@
 package cluster
 
-import "metastore.io/metastore/api/v1alpha1"
+import (
+	"slices"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
 
 // minExpansionBytes is what a canceled expansion still requests, because Kubernetes accepts a lower request only
 // if it exceeds the volume's capacity.
@@ -13,7 +17,7 @@ const minExpansionBytes = 1 << 20
 // Changing the template requires recreating the StatefulSet. That is deferred while a new StatefulSet could
 // not be created, because lost pods must still be replaced.
 func planVolumeExpansion(w *State, blocked *[]SpecProblem) *stageResult {
-	stuck, refused := false, false
+	stuck, postponed := false, false
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		v := w.VolumesByOrdinal[ordinal]
 		if ordinal >= w.StatefulSet.Replicas || v.Terminating || v.PersistentVolumeLost || v.RequestedBytes >= w.Spec.VolumeSizeBytes {
@@ -22,12 +26,12 @@ func planVolumeExpansion(w *State, blocked *[]SpecProblem) *stageResult {
 		s := newStep(ExpandPVC, ordinal)
 		s.VolumeSizeBytes = w.Spec.VolumeSizeBytes
 		switch {
-		case v.Expandable && !w.isRefused(s):
+		case v.Expandable && !w.isRefused(s) && !w.reservesStorageForRepair(ordinal):
 			return &stageResult{Decision: *stepDecision(opGrowStorage, ordinal, s, v1alpha1.ReasonVolumeTooSmall,
 				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestedBytes, w.Spec.VolumeSizeBytes)}
 		case v.StorageClassDiffers: // the volume will be replaced, so it need not be expanded
 		case v.Expandable:
-			refused = true
+			postponed = true
 		default:
 			stuck = true
 		}
@@ -38,7 +42,7 @@ func planVolumeExpansion(w *State, blocked *[]SpecProblem) *stageResult {
 				"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
 				"supports it, migrate to another class (spec.storage.storageClassName), or set the size back"})
 	}
-	if stuck || refused {
+	if stuck || postponed {
 		return nil // the template keeps its size, so that a replaced member gets a volume like the others
 	}
 	recreate := stepDecision(opGrowStorage, -1, newStep(DeleteStatefulSetKeepPods, -1), v1alpha1.ReasonClaimTemplateDiffers,
@@ -50,6 +54,22 @@ func planVolumeExpansion(w *State, blocked *[]SpecProblem) *stageResult {
 		return &stageResult{Decision: *d}
 	}
 	return nil
+}
+
+// reservesStorageForRepair reports whether the expansion of a PVC waits for the replacement of another one. Under a
+// ResourceQuota, it would take the storage that the deleted PVC has freed. A member that is out of space does not
+// wait, and neither does one for a replacement that the API server refuses anyway.
+func (w *State) reservesStorageForRepair(ordinal int) bool {
+	hasNoSpaceAlarm := slices.ContainsFunc(w.Alarms, func(a Alarm) bool { return a.Type == v1alpha1.AlarmNoSpace })
+	if hasNoSpaceAlarm || w.PodsByOrdinal[ordinal].ExitCode == ExitCodeVolumeFull || w.StatefulSet.PodCreateError != "" {
+		return false
+	}
+	for other := range w.StatefulSet.Replicas {
+		if v, exists := w.VolumesByOrdinal[other]; !exists || v.Terminating {
+			return true
+		}
+	}
+	return false
 }
 
 // expandFullVolumes expands the volumes if a member has exited because its volume is full.
