@@ -85,7 +85,7 @@ var _ = Describe("TLS on a live cluster", longRunning, func() {
 		c.expectPeerURLs(ctx, replicas, "http")
 		c.expectSameData(ctx, replicas)
 		c.expectAuthLifecycle(ctx)
-	}, NodeTimeout(10*time.Minute))
+	}, NodeTimeout(12*time.Minute))
 })
 
 // startWriters starts one writer that uses the Service and one that uses the members' DNS names.

@@ -1,9 +1,11 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -45,7 +47,12 @@ type authSessionCache struct {
 	sessionByCluster map[string]authSession
 }
 
-type authSession struct{ password, token string }
+type authSession struct {
+	password, token string
+	// otherTokenByEndpoint has the tokens of the members that reject token. Members accept different tokens during a
+	// rolling restart that changes --auth-token or its key. The map is never modified.
+	otherTokenByEndpoint map[string]string
+}
 
 func (s *authSessionCache) get(c Credentials) authSession {
 	s.mu.Lock()
@@ -56,19 +63,32 @@ func (s *authSessionCache) get(c Credentials) authSession {
 func (s *authSessionCache) put(c Credentials, n authSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n == (authSession{}) {
+	if n.token == "" {
 		delete(s.sessionByCluster, c.TokenCacheKey)
 		return
 	}
 	s.sessionByCluster[c.TokenCacheKey] = n
 }
 
-// attachToken adds the auth token to the outgoing gRPC metadata.
-func (n authSession) attachToken(ctx context.Context) context.Context {
+func (n authSession) tokenFor(endpoint string) string {
+	return cmp.Or(n.otherTokenByEndpoint[endpoint], n.token)
+}
+
+// attachToken adds an endpoint's auth token to the outgoing gRPC metadata.
+func (n authSession) attachToken(ctx context.Context, endpoint string) context.Context {
 	if n.token == "" {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, n.token)
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, n.tokenFor(endpoint))
+}
+
+// withSameToken returns the endpoints that accept the token of the first one.
+func (n authSession) withSameToken(endpoints []string) []string {
+	return slices.DeleteFunc(slices.Clone(endpoints), func(e string) bool { return n.tokenFor(e) != n.tokenFor(endpoints[0]) })
+}
+
+func (r endpointResult) needsLogin() bool {
+	return needsLogin(r.statusErr) || needsLogin(r.memberListErr) || needsLogin(r.authStatusErr)
 }
 
 // needsLogin reports whether a request failed for lack of a valid token: it had none, the token has expired,
@@ -93,7 +113,7 @@ func needsLogin(err error) bool {
 // requires a new token.
 func mergeAuthStates(results []endpointResult) (a AuthState, login bool) {
 	for _, result := range results {
-		loginRequired := needsLogin(result.statusErr) || needsLogin(result.memberListErr) || needsLogin(result.authStatusErr)
+		loginRequired := result.needsLogin()
 		login = login || loginRequired
 		if result.authStatusErr == nil || loginRequired {
 			a.IsKnown = true
@@ -103,15 +123,38 @@ func mergeAuthStates(results []endpointResult) (a AuthState, login bool) {
 	return a, login
 }
 
-// loginEndpoints returns the endpoints that can issue a token, which excludes learners.
+// loginEndpoints returns the endpoints that can issue a token, which excludes learners. It prefers those that need one.
 func loginEndpoints(endpoints []string, results []endpointResult) []string {
-	var out []string
+	var rejecting, others []string
 	for i, result := range results {
-		if result.authStatusErr == nil || needsLogin(result.authStatusErr) || needsLogin(result.memberListErr) {
-			out = append(out, endpoints[i])
+		switch {
+		case needsLogin(result.authStatusErr) || needsLogin(result.memberListErr):
+			rejecting = append(rejecting, endpoints[i])
+		case result.authStatusErr == nil:
+			others = append(others, endpoints[i])
 		}
 	}
-	return out
+	if len(rejecting) > 0 {
+		return rejecting
+	}
+	return others
+}
+
+// switchSession queries the endpoints again with the token of next, and updates results. A member that rejects this
+// token keeps the one that it has accepted.
+func (e *EtcdClient) switchSession(
+	ctx context.Context, previous, next authSession, endpoints []string, results []endpointResult,
+) authSession {
+	kept := map[string]string{}
+	for i, result := range e.queryAllEndpoints(ctx, next, endpoints) {
+		if result.needsLogin() && !results[i].needsLogin() && previous.token != "" {
+			kept[endpoints[i]] = previous.tokenFor(endpoints[i])
+			continue
+		}
+		results[i] = result
+	}
+	next.otherTokenByEndpoint = kept
+	return next
 }
 
 // login tries each root password in turn to get a token. It returns an empty session if the members accept

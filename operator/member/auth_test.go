@@ -19,6 +19,8 @@ type authServer struct {
 	mu       sync.Mutex
 	enabled  bool
 	password string
+	// issuer starts the server's tokens. Like members with different --auth-token flags, it rejects all others.
+	issuer string
 	// asked counts the login attempts that the server has received.
 	asked int
 	calls []string
@@ -29,7 +31,7 @@ func (g *authServer) intercept(ctx context.Context, r any, info *grpc.UnaryServe
 	md, _ := metadata.FromIncomingContext(ctx)
 	token := strings.Join(md.Get(rpctypes.TokenFieldNameGRPC), ",")
 	g.mu.Lock()
-	good := !g.enabled || token == "token of "+g.password
+	good := !g.enabled || token == g.issuer+"token of "+g.password
 	g.calls = append(g.calls, name)
 	g.mu.Unlock()
 	switch {
@@ -54,7 +56,7 @@ func (g *authServer) Authenticate(_ context.Context, r *pb.AuthenticateRequest) 
 	if r.Name != "root" || r.Password != g.password {
 		return nil, rpctypes.ErrGRPCAuthFailed
 	}
-	return &pb.AuthenticateResponse{Token: "token of " + r.Password}, nil
+	return &pb.AuthenticateResponse{Token: g.issuer + "token of " + r.Password}, nil
 }
 
 func (g *authServer) UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
@@ -141,5 +143,25 @@ func TestAuthAdmin(t *testing.T) {
 	}
 	if v := look("new", "old"); v.MemberListErr != nil || v.Auth != (AuthState{IsKnown: true}) {
 		t.Errorf("open again: %+v", v)
+	}
+}
+
+func TestMembersWithDifferentTokenProvidersAreAllReached(t *testing.T) {
+	var endpoints []string
+	for i, issuer := range []string{"simple ", "simple ", "jwt "} {
+		g := &authServer{server: server{status: statusResponse(uint64(i+1), 10)}, enabled: true, password: "pw", issuer: issuer}
+		endpoints = append(endpoints, serveWith(t, g, grpc.NewServer(grpc.UnaryInterceptor(g.intercept))))
+	}
+	e := NewEtcdClient(Options{}).WithCredentials(Credentials{TokenCacheKey: "c", RootPasswords: []string{"pw"}})
+	e.Observe(t.Context(), endpoints) // logs in with one of the providers
+	for range 3 {
+		if v := e.Observe(t.Context(), endpoints); len(v.ErrByEndpoint) > 0 {
+			t.Fatal(v.ErrByEndpoint)
+		}
+	}
+	for range 10 {
+		if err := e.DisableAuth(t.Context(), endpoints); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -63,14 +63,13 @@ func (e *EtcdClient) Observe(ctx context.Context, endpoints []string) ClusterVie
 	if !slices.Contains(e.credentials.RootPasswords, current.password) {
 		current = authSession{}
 	}
-	results := e.queryAllEndpoints(current.attachToken(ctx), endpoints)
+	results := e.queryAllEndpoints(ctx, current, endpoints)
 	auth, loginRequired := mergeAuthStates(results)
 	tokenValid := current.token != "" && !loginRequired
 	if auth.Enabled && !tokenValid && len(e.credentials.RootPasswords) > 0 {
 		next := e.login(ctx, loginEndpoints(endpoints, results))
 		if tokenValid = next.token != ""; tokenValid {
-			current = next
-			results = e.queryAllEndpoints(next.attachToken(ctx), endpoints)
+			current = e.switchSession(ctx, current, next, endpoints, results)
 		}
 	}
 	e.authSessions.put(e.credentials, current)
@@ -81,11 +80,11 @@ func (e *EtcdClient) Observe(ctx context.Context, endpoints []string) ClusterVie
 	return v
 }
 
-func (e *EtcdClient) queryAllEndpoints(ctx context.Context, endpoints []string) []endpointResult {
+func (e *EtcdClient) queryAllEndpoints(ctx context.Context, session authSession, endpoints []string) []endpointResult {
 	results := make([]endpointResult, len(endpoints))
 	var wg sync.WaitGroup
 	for i, endpoint := range endpoints {
-		wg.Go(func() { results[i] = e.queryEndpoint(ctx, endpoint) })
+		wg.Go(func() { results[i] = e.queryEndpoint(session.attachToken(ctx, endpoint), endpoint) })
 	}
 	wg.Wait()
 	return results
@@ -220,12 +219,13 @@ func (e *EtcdClient) MoveLeader(ctx context.Context, leaderEndpoint string, to I
 func (e *EtcdClient) runAdminRequest(ctx context.Context, endpoints []string, fn func(context.Context, *clientv3.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout)
 	defer cancel()
-	c, err := e.dial(ctx, endpoints...)
+	session := e.authSessions.get(e.credentials)
+	c, err := e.dial(ctx, session.withSameToken(endpoints)...)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return translateError(fn(e.authSessions.get(e.credentials).attachToken(ctx), c))
+	return translateError(fn(session.attachToken(ctx, endpoints[0]), c))
 }
 
 // maxResponseBytes is the size limit for gRPC responses, instead of the default of 4 MiB. Keyspace lists grow

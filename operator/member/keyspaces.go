@@ -237,19 +237,21 @@ func (e *EtcdClient) callAsAdmin(
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout)
 	defer cancel()
+	session := e.authSessions.get(e.credentials)
+	endpoints = session.withSameToken(endpoints)
 	c, err := e.dial(ctx, endpoints...)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	err = call(e.authSessions.get(e.credentials).attachToken(ctx), c.ActiveConnection())
+	err = call(session.attachToken(ctx, endpoints[0]), c.ActiveConnection())
 	if needsLogin(err) && len(e.credentials.RootPasswords) > 0 {
 		next := e.login(ctx, endpoints)
 		if next.token == "" {
 			return err
 		}
 		e.authSessions.put(e.credentials, next)
-		err = call(next.attachToken(ctx), c.ActiveConnection())
+		err = call(next.attachToken(ctx, endpoints[0]), c.ActiveConnection())
 	}
 	if grpcstatus.Code(err) == codes.Unimplemented {
 		return fmt.Errorf("%w: %w", ErrKeyspacesUnsupported, err)
