@@ -109,7 +109,9 @@ func (f *fixture) denyStatefulSets(operation admissionregistrationv1.OperationTy
 	name := metav1.ObjectMeta{Name: f.namespace}
 	rule := admissionregistrationv1.RuleWithOperations{
 		Operations: []admissionregistrationv1.OperationType{operation},
-		Rule:       admissionregistrationv1.Rule{APIGroups: []string{"apps"}, APIVersions: []string{"v1"}, Resources: []string{"statefulsets"}},
+		Rule: admissionregistrationv1.Rule{
+			APIGroups: []string{"apps"}, APIVersions: []string{"v1"}, Resources: []string{"statefulsets"},
+		},
 	}
 	policy := &admissionregistrationv1.ValidatingAdmissionPolicy{ObjectMeta: name}
 	policy.Spec.Validations = []admissionregistrationv1.Validation{{Expression: "false"}}
