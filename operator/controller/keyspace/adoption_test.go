@@ -60,6 +60,7 @@ func TestSecretAdoption(t *testing.T) {
 	} {
 		o := &observedKeyspace{
 			now: now, desiredCredentials: current,
+			cluster:        &v1alpha1.MetaStoreCluster{},
 			keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "new"}},
 			plannerState: keyspace.State{
 				Name: "blue", ObservedKeyspace: &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: current.TrustedCAs}},

@@ -37,7 +37,8 @@ func withObjects(t *testing.T, objects ...client.Object) *Reconciler {
 func deletedWithBackup(present member.Keyspace) *observedKeyspace {
 	deleted := metav1.NewTime(time.Unix(1000, 0))
 	o := &observedKeyspace{
-		now: deleted.Time,
+		now:     deleted.Time,
+		cluster: &v1alpha1.MetaStoreCluster{},
 		keyspaceObject: &v1alpha1.MetaStoreKeyspace{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted},
 		},
