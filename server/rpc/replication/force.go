@@ -62,9 +62,12 @@ func (m *Manager) forcePromotion(ctx context.Context, k keyspace, detach bool) e
 			markPromoted(r, &state.Promotion{Forced: true, Detached: detach})
 			return nil
 		})
-		if err == nil {
+		switch {
+		case err == nil:
 			promoted = append(promoted, p)
-		} else if !errors.Is(err, errNoData) || c.id() == k.id() {
+		case c.id() == k.id():
+			return err
+		case !errors.Is(err, errNoData) && ignoreDeleted(err) != nil:
 			return err
 		}
 	}

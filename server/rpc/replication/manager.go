@@ -136,6 +136,15 @@ func (k keyspace) updateAtRevision(ctx context.Context, change func(*state.Repli
 	}
 }
 
+// ignoreDeleted returns nil if err means that a tenant was deleted after it was listed. A request that changes many
+// keyspaces must not stop halfway because of one that no longer needs the change.
+func ignoreDeleted(err error) error {
+	if errors.Is(err, state.ErrKeyspaceNotFound) {
+		return nil
+	}
+	return err
+}
+
 func (m *Manager) defaultKeyspace() keyspace { return keyspace{Backend: m.opts.Backend} }
 
 func (m *Manager) tenantKeyspace(k *state.Keyspace) keyspace {

@@ -1,7 +1,9 @@
 package replication_test
 
 import (
+	"fmt"
 	"log/slog"
+	"sync"
 	"testing"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -57,4 +59,40 @@ func TestStandbyFollowsRestoreOfBumpedSnapshot(t *testing.T) {
 	w.primary.restoreTenant(bumped, tenant) // the second restore must keep the record of the first
 	w.write(w.primary, tenant)
 	w.settle()
+}
+
+// The tenants are deleted in the opposite order of the detach, so some are gone by the time it gets to them.
+func TestDetachCompletesWhileTenantsAreDeleted(t *testing.T) {
+	w, _ := newScenario(t)
+	const count = 40
+	for i := range count {
+		w.primary.create(fmt.Sprint("extra-", i))
+	}
+	eventually(t, func() error {
+		status := w.standby.status()
+		for i := range count {
+			if r := status[fmt.Sprint("extra-", i)]; r.GetPhase() != metastorepb.ReplicaPhase_REPLICA_FOLLOWING {
+				return fmt.Errorf("the standby does not follow tenant %d: %v", i, r)
+			}
+		}
+		return nil
+	})
+	w.primary.relay.cut()
+	var deleting sync.WaitGroup
+	defer deleting.Wait()
+	deleting.Go(func() {
+		for i := count - 1; i >= 0; i-- {
+			request := &metastorepb.KeyspaceDeleteRequest{Name: fmt.Sprint("extra-", i), Now: true}
+			if _, err := w.standby.keyspaces.Delete(w.standby.adminCtx(), request); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	_, err := w.standby.replicas.Detach(w.standby.adminCtx(), &metastorepb.ReplicaDetachRequest{})
+	w.standby.must(err)
+	for name, r := range w.standby.status() {
+		if r.Phase != metastorepb.ReplicaPhase_REPLICA_PROMOTED {
+			t.Errorf("keyspace %s was not detached: %v", name, r)
+		}
+	}
 }

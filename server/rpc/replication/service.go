@@ -121,7 +121,7 @@ func (s *Service) Promote(ctx context.Context, request *metastorepb.ReplicaPromo
 		// The session promotes the children; forget their earlier refusals.
 		for _, child := range s.m.children(k) {
 			if child.replication().PromotionError != "" {
-				if err := setPromotionRequested(ctx, child, false); err != nil {
+				if err := ignoreDeleted(setPromotionRequested(ctx, child, false)); err != nil {
 					return err
 				}
 			}
@@ -180,7 +180,7 @@ func (s *Service) Abort(ctx context.Context, request *metastorepb.ReplicaAbortRe
 		})
 		for _, child := range s.m.children(k) {
 			if err == nil && child.replication().PromotionRequested {
-				err = setPromotionRequested(ctx, child, false)
+				err = ignoreDeleted(setPromotionRequested(ctx, child, false))
 			}
 		}
 		if err != nil || k.tenant != nil {

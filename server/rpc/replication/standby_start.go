@@ -53,7 +53,7 @@ func (m *Manager) claimKeyspaces(
 			if discard && !f.local.IsReplica() {
 				f.rev = 0 // its clients may still be writing
 			}
-			if err := claim(ctx, k, f); err != nil {
+			if err := ignoreDeleted(claim(ctx, k, f)); err != nil {
 				return fmt.Errorf("keyspace %s: %w", name, err)
 			}
 			return nil
@@ -77,7 +77,7 @@ func (m *Manager) claimKeyspaces(
 func (m *Manager) rejoinKeyspaces(ctx context.Context, all []observedKeyspace) error {
 	for _, k := range all {
 		// The session may have been faster.
-		if err := m.rejoin(ctx, k.keyspace, k.facts); err != nil && !k.replication().IsReplica() {
+		if err := ignoreDeleted(m.rejoin(ctx, k.keyspace, k.facts)); err != nil && !k.replication().IsReplica() {
 			return fmt.Errorf("keyspace %s: %w", k.name(), err)
 		}
 	}
@@ -99,7 +99,7 @@ func (m *Manager) releaseKeyspaces(ctx context.Context) error {
 			}
 			return nil
 		})
-		if err != nil {
+		if ignoreDeleted(err) != nil {
 			return fmt.Errorf("make keyspace %s writable again: %w", k.name(), err)
 		}
 	}
