@@ -147,7 +147,10 @@ func (c *cluster) awaitReplaced(ctx context.Context, before map[string]string, o
 	for _, ordinal := range ordinals {
 		name := c.podName(ordinal)
 		Eventually(func(ctx context.Context) string { return c.memberIDs(ctx)[name] }).
-			WithContext(ctx).WithTimeout(readyTimeout).ShouldNot(BeElementOf("", before[name]), "member %s", name)
+			WithContext(ctx).WithTimeout(readyTimeout).ShouldNot(BeElementOf("", before[name]), func() string {
+			object, err := c.get(ctx)
+			return fmt.Sprintf("member %s was not replaced; status %+v, error %v", name, object.Status, err)
+		})
 	}
 	c.awaitReady(ctx)
 	replaced := map[string]bool{}

@@ -1,9 +1,12 @@
 package controllertest
 
 import (
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 )
@@ -35,10 +38,21 @@ func runProcesses(t *testing.T, count, labelFilter string) {
 	// The API server spends much of its time in garbage collection, and memory is plentiful. With several
 	// processes, additional threads in each only spin while idle.
 	cmd.Env = append(os.Environ(), envSpecDir+"="+here, "GOGC=400", "GOMAXPROCS=1")
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	var output strings.Builder
+	cmd.Stdout = io.MultiWriter(os.Stdout, &output)
+	cmd.Stderr = cmd.Stdout
 	if err := cmd.Run(); err != nil {
-		t.Fatalf("ginkgo: %v", err)
+		t.Fatalf("ginkgo: %v\n%s", err, failures(output.String()))
 	}
+}
+
+// failureReport matches the start of a failed assertion or a panic in Ginkgo's output, and its final summary.
+var failureReport = regexp.MustCompile(`(?m)^(  \[(FAILED|PANICKED|TIMEDOUT)\] |Summarizing ).*(\n.+){0,12}`)
+
+// failures returns the parts of Ginkgo's output that say what failed. A summary of failed tests shows only what they
+// log, and not the output of their child processes.
+func failures(output string) string {
+	return strings.Join(failureReport.FindAllString(output, 10), "\n")
 }
 
 // suiteTimeout returns slightly less than the time left until go test's -timeout, so that Ginkgo can still
