@@ -48,7 +48,11 @@ func newCallRecorder(c client.WithWatch, members member.Client) *callRecorder {
 			return n.record("create", o.GetName(), err)
 		},
 		Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
-			return n.record("patch", o.GetName(), c.Patch(ctx, o, p, opts...))
+			err := c.Patch(ctx, o, p, opts...)
+			if len((&client.PatchOptions{}).ApplyOptions(opts).DryRun) > 0 {
+				return err
+			}
+			return n.record("patch", o.GetName(), err)
 		},
 		Delete: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.DeleteOption) error {
 			return n.record("delete", o.GetName(), c.Delete(ctx, o, opts...))

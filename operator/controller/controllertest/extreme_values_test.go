@@ -33,7 +33,8 @@ import (
 var _ = Describe("Extreme values", func() {
 	// The API server validates each value in a dry run. If it accepts the value, the reconcilers see the
 	// resulting object in place of the stored one, and their writes are dry runs too.
-	It("in any CRD field are rejected, or reconciled without affecting other objects", func(ctx SpecContext) {
+	// The spec takes minutes, so it starts first.
+	It("in any CRD field are rejected, or reconciled without affecting other objects", SpecPriority(1), func(ctx SpecContext) {
 		const maxQuotaBytes = 1 << 20
 		f := &keyspaceFixture{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
 		f.realMember = f.address
