@@ -84,20 +84,10 @@ func extractSelectedKeyspaces(
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, failure.WrapLocalIOError("create directory", err)
 	}
-	archive, w := io.Pipe()
-	done := make(chan error)
-	go func() {
-		var err error
+	err = streamObject(ctx, s, m, m.keyspacesObject(), keys, func(archive io.Reader) (err error) {
 		all, err = extractKeyspacesTar(archive, dir, wanted)
-		// Drain the pipe, so that a checksum mismatch is detected and takes precedence over other errors.
-		_, _ = io.Copy(io.Discard, archive)
-		done <- err
-	}()
-	readErr := readObject(ctx, s, m, m.keyspacesObject(), keys, w)
-	_ = w.Close() // this call never returns an error
-	if err = <-done; readErr != nil {
-		err = readErr
-	}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -111,37 +101,48 @@ func extractSelectedKeyspaces(
 // extractKeyspacesTar returns all keyspaces in a tar file, and writes the snapshots of the wanted ones to files in
 // dir.
 func extractKeyspacesTar(r io.Reader, dir string, wanted func(name string) bool) (all []keyspaceTarEntry, err error) {
-	for archive := tar.NewReader(r); ; {
-		var k keyspaceTarEntry
-		switch _, err := archive.Next(); {
-		case errors.Is(err, io.EOF):
-			return all, nil
-		case err != nil:
-			return nil, corruptTarError(err)
-		}
-		if err := json.NewDecoder(io.LimitReader(archive, maxKeyspaceInfoBytes)).Decode(&k); err != nil {
-			return nil, corruptTarError(err)
-		}
-		if err := state.CheckKeyspaceName(k.Name); err != nil {
-			return nil, corruptTarError(err)
-		}
-		if h, err := archive.Next(); err != nil || h.Name != k.Name+"/"+snapshotFile {
-			return nil, corruptTarError(fmt.Errorf("the snapshot of keyspace %s is missing: %w", k.Name, err))
-		}
+	err = forEachKeyspaceInTar(r, func(k keyspaceTarEntry, snapshot io.Reader) error {
 		if !wanted(k.Name) {
 			all = append(all, k)
-			continue
+			return nil
 		}
 		k.snapshotPath = filepath.Join(dir, k.Name+".db")
 		f, err := os.OpenFile(k.snapshotPath, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
-			return nil, failure.WrapLocalIOError("create file", err)
+			return failure.WrapLocalIOError("create file", err)
 		}
-		_, err = io.Copy(f, archive)
+		_, err = io.Copy(f, snapshot)
 		if err := errors.Join(err, f.Close()); err != nil {
-			return nil, failure.WrapLocalIOError("write the snapshot of keyspace "+k.Name, err)
+			return failure.WrapLocalIOError("write the snapshot of keyspace "+k.Name, err)
 		}
 		all = append(all, k)
+		return nil
+	})
+	return all, err
+}
+
+// forEachKeyspaceInTar calls fn for each keyspace in a tar file. fn need not read the snapshot.
+func forEachKeyspaceInTar(r io.Reader, fn func(k keyspaceTarEntry, snapshot io.Reader) error) error {
+	for archive := tar.NewReader(r); ; {
+		var k keyspaceTarEntry
+		switch _, err := archive.Next(); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return corruptTarError(err)
+		}
+		if err := json.NewDecoder(io.LimitReader(archive, maxKeyspaceInfoBytes)).Decode(&k); err != nil {
+			return corruptTarError(err)
+		}
+		if err := state.CheckKeyspaceName(k.Name); err != nil {
+			return corruptTarError(err)
+		}
+		if h, err := archive.Next(); err != nil || h.Name != k.Name+"/"+snapshotFile {
+			return corruptTarError(fmt.Errorf("the snapshot of keyspace %s is missing: %w", k.Name, err))
+		}
+		if err := fn(k, archive); err != nil {
+			return err
+		}
 	}
 }
 

@@ -180,9 +180,7 @@ func (l *keyspaceLoader) sourceKeyspaceName() string {
 	if l.opts.SourceKeyspace != "" {
 		return l.opts.SourceKeyspace
 	}
-	// Only the backup of a MetaStore cluster records a version. Its default keyspace is never a tenant's data, even if
-	// the cluster had no other keyspace yet.
-	if l.manifest.KeyspacesTar.KeyspaceCount == 0 && l.manifest.MetaStoreVersion == "" {
+	if l.manifest.hasSingleKeyspace() {
 		return defaultKeyspaceName
 	}
 	return l.keyspaceNameFromEndpoint()

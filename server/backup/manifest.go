@@ -106,6 +106,12 @@ type backupObject struct {
 	plainSHA256, storedSHA256 string
 }
 
+// hasSingleKeyspace reports whether the backup is of one keyspace or of etcd. Only the backup of a MetaStore cluster
+// records a version. Its default keyspace is never a tenant's data, even if the cluster had no other keyspace yet.
+func (m *Manifest) hasSingleKeyspace() bool {
+	return m.KeyspacesTar.KeyspaceCount == 0 && m.MetaStoreVersion == ""
+}
+
 // snapshotObject returns the object that holds the default keyspace.
 func (m *Manifest) snapshotObject() backupObject {
 	return backupObject{m.objectName(snapshotFile), m.SnapshotBytes, m.StoredBytes, m.SnapshotSHA256, m.StoredSHA256}

@@ -26,6 +26,8 @@ type CodecOptions struct {
 	// AgeRecipientsFile lists the age recipients to encrypt to, one per line. AgeIdentityFile contains the age
 	// identities for decryption. Either may be empty.
 	AgeRecipientsFile, AgeIdentityFile string
+	// AgeIdentityText, if not nil, is used in place of the contents of AgeIdentityFile.
+	AgeIdentityText []byte
 }
 
 func (c CodecOptions) validate() error {
@@ -54,9 +56,12 @@ func (c CodecOptions) loadAgeIdentities() ([]age.Identity, error) {
 	if c.AgeIdentityFile == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(c.AgeIdentityFile)
-	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file: %w", err)
+	b := c.AgeIdentityText
+	if b == nil {
+		var err error
+		if b, err = os.ReadFile(c.AgeIdentityFile); err != nil {
+			return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file: %w", err)
+		}
 	}
 	all, err := age.ParseIdentities(bytes.NewReader(b))
 	if err != nil {
@@ -208,6 +213,26 @@ func readObject(ctx context.Context, s destination.Store, m *Manifest, o backupO
 			o.name, plain.sha256Hex(), o.plainSHA256)
 	}
 	return nil
+}
+
+// streamObject is like readObject, but passes the object to read, which runs in another goroutine.
+func streamObject(
+	ctx context.Context, s destination.Store, m *Manifest, o backupObject, keys []age.Identity, read func(io.Reader) error,
+) error {
+	r, w := io.Pipe()
+	done := make(chan error)
+	go func() {
+		err := read(r)
+		// Drain the pipe, so that a checksum mismatch is detected and takes precedence over other errors.
+		_, _ = io.Copy(io.Discard, r)
+		done <- err
+	}()
+	readErr := readObject(ctx, s, m, o, keys, w)
+	_ = w.Close() // this call never returns an error
+	if err := <-done; readErr == nil {
+		return err
+	}
+	return readErr
 }
 
 // openObject opens an object of a backup and checks its size against the manifest.

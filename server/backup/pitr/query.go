@@ -272,10 +272,10 @@ func (a Archive) noRecoveryPointError(g RecoveryQuery, nearest ...*recoveryPoint
 		}
 	}
 	if len(available) == 0 {
-		return failure.Errorf(failure.NoRecoveryPoint, "cannot restore %s: change archive %q has no complete base snapshot of "+
+		return failure.Errorf(failure.NoRecoveryPoint, "cannot find %s: change archive %q has no complete base snapshot of "+
 			"keyspace %q; use --keyspace to select another keyspace", target, a.Name, g.keyspaceName)
 	}
 	return failure.Errorf(failure.NoRecoveryPoint,
-		"cannot restore %s of keyspace %q from change archive %q; nearest recovery points: %s", target, g.keyspaceName,
+		"cannot find %s of keyspace %q in change archive %q; nearest recovery points: %s", target, g.keyspaceName,
 		a.Name, strings.Join(available, " and "))
 }

@@ -157,7 +157,7 @@ func (s *revisionScan) onCheckpoint() error {
 	return nil
 }
 
-func (s *revisionScan) historyIDFor(k *changefeed.KeyspaceProgress) revisionHistoryID {
+func (s *generationScan) historyIDFor(k *changefeed.KeyspaceProgress) revisionHistoryID {
 	return revisionHistoryID{s.feedCursor.ClusterID, s.currentSegmentHeader.RestoreDetectedAt.UnixMilli(), k.Position.Origin}
 }
 

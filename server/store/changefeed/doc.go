@@ -60,6 +60,19 @@ func ValidateResponseRows(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
+// ForEachKeyValue calls fn for each row of one keyspace in a response. fn must not retain kv.
+func ForEachKeyValue(c *metastorepb.KeyspaceChanges, fn func(rev int64, deleted bool, kv *mvccpb.KeyValue)) error {
+	var kv mvccpb.KeyValue
+	return forEachRow(c.GetRows(), func(rev int64, deleted bool, row []byte) error {
+		kv.Value = nil
+		if err := decodeRow(row, &kv); err != nil {
+			return err
+		}
+		fn(rev, deleted, &kv)
+		return nil
+	})
+}
+
 // decodeRow decodes at least the key and the lease of a row into kv.
 func decodeRow(row []byte, kv *mvccpb.KeyValue) error {
 	kv.Key = nil
