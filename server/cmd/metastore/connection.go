@@ -13,10 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/cmd/metastore/cliflag"
@@ -37,6 +39,8 @@ type connectionFlags struct {
 	readPasswordFromStdin bool
 	commandTimeout        time.Duration
 
+	// keyspace, if not empty, is the keyspace to which a cluster administrator's requests go.
+	keyspace string
 	// requireEndpoints keeps the command from defaulting to the local member.
 	requireEndpoints bool
 	// allowColonInUserFlag treats --user like METASTORE_USER, which released invocations of backup rely on.
@@ -133,6 +137,9 @@ func (c *connectionFlags) clientConfig() (config clientv3.Config, err error) {
 		DialOptions: []grpc.DialOption{metastorepb.WithLargeResponses(), grpc.WithUserAgent(metastorepb.AdminUserAgent)},
 		Logger:      zap.NewNop(),
 	}
+	if cmp.Or(c.keyspace, "default") != "default" {
+		config.DialOptions = append(config.DialOptions, keyspaceHeaderOptions(c.keyspace)...)
+	}
 	if c.usesTLS() {
 		if config.TLS, err = c.tls.ClientConfig(); err != nil {
 			return config, usageError(fmt.Errorf("--cacert, --cert or --key: %w", err))
@@ -169,4 +176,26 @@ func (c *connectionFlags) withClient(cmd *cobra.Command, do func(context.Context
 		return &exit.Error{Code: exit.Failure, Err: completeAdvice(cmd, errors.New(s.Message()))}
 	}
 	return err
+}
+
+// keyspaceHeaderOptions directs requests to a keyspace. The client's logins, which it repeats for each watch, must still
+// reach the default keyspace, because that has the administrator.
+func keyspaceHeaderOptions(keyspace string) []grpc.DialOption {
+	withHeader := func(ctx context.Context, method string) context.Context {
+		if method == pb.Auth_Authenticate_FullMethodName {
+			return ctx
+		}
+		return metadata.AppendToOutgoingContext(ctx, metastorepb.KeyspaceHeader, keyspace)
+	}
+	unary := func(
+		ctx context.Context, method string, in, out any, cc *grpc.ClientConn, next grpc.UnaryInvoker, o ...grpc.CallOption,
+	) error {
+		return next(withHeader(ctx, method), method, in, out, cc, o...)
+	}
+	stream := func(
+		ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, o ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		return next(withHeader(ctx, method), d, cc, method, o...)
+	}
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(unary), grpc.WithChainStreamInterceptor(stream)}
 }

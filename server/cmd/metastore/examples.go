@@ -31,6 +31,20 @@ var examplesByCommand = map[string][]string{
 
 	"metastore dashboard": {"metastore dashboard --listen=127.0.0.1:8080"},
 
+	"metastore diff": {
+		"metastore diff --prefix=/config/ --since=4711",
+		"metastore diff --prefix=/registry/ --since=2h --only=deleted --from=/backups --name=changes",
+	},
+	"metastore history": {
+		"metastore history /config/app",
+		"metastore history /config/app --from=/backups --name=changes --print-value=4711",
+	},
+	"metastore recover": {
+		"metastore recover /config/app",
+		"metastore recover --prefix=/config/ --until-revision=4711 --overwrite --apply",
+		"metastore recover --kubernetes-namespace=shop --from=/backups --name=changes",
+	},
+
 	"metastore gateway":       {"metastore gateway start --discovery-srv=example.org"},
 	"metastore gateway start": {"metastore gateway start --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379"},
 

@@ -55,6 +55,7 @@ func (k subcommands) run(args ...string) (stdout, stderr string, code int) {
 	var out, errs strings.Builder
 	root := &cobra.Command{Use: "metastore", SilenceUsage: true}
 	root.AddCommand(newKeyspaceCommand(), newUsageCommand(), newGroupCommand())
+	root.AddCommand(newHistoryCommand(), newDiffCommand(), newRecoverCommand())
 	root.SetArgs(slices.Concat(k.baseArgs, args))
 	root.SetIn(strings.NewReader(""))
 	root.SetOut(&out)

@@ -2,7 +2,7 @@
 //
 // Without a subcommand, it runs a member, and accepts etcd's flags (see package serverflags). The subcommands
 // cover etcd's other binaries (ctl for etcdctl, snapshot for etcdutl, grpc-proxy and gateway) and MetaStore's
-// own features (backup, keyspace, replica, group, upgrade, check, dashboard and bench), so that a container image
+// own features (such as backup, recover, keyspace, replica, upgrade and check), so that a container image
 // needs only one binary. This package parses arguments and formats output; the work is done in the packages
 // that it calls. Exit codes are defined in package exit.
 package main
@@ -93,6 +93,7 @@ func newRootCommand() *cobra.Command {
 	addCommandGroup(root, "Cluster commands",
 		newCtlCommand(), newKeyspaceCommand(), newGroupCommand(), newUpgradeCommand())
 	addCommandGroup(root, "Backup and migration commands", newBackupCommand(), newSnapshotCommand(), newReplicaCommand())
+	addCommandGroup(root, "History commands", newHistoryCommand(), newDiffCommand(), newRecoverCommand())
 	addCommandGroup(root, "Troubleshooting commands",
 		newUsageCommand(), newTopCommand(), newDashboardCommand(), newCheckCommand(), newBenchCommand())
 	addCommandGroup(root, "Proxy commands", newGRPCProxyCommand(), newGatewayCommand())

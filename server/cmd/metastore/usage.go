@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -29,7 +28,6 @@ configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
 func newUsageCommand() *cobra.Command {
 	c := &connectionFlags{}
-	var keyspace string
 	var limit int
 	cmd := &cobra.Command{
 		Use: "usage [PREFIX]", Short: "Show which prefixes and keys take the space", Long: usageLongHelp,
@@ -39,16 +37,13 @@ func newUsageCommand() *cobra.Command {
 				return usageError(fmt.Errorf("wrong number of arguments (%d); usage: %s", len(args), cmd.UseLine()))
 			case limit < 1 || limit > metastorepb.MaxUsageLimit:
 				return usageError(fmt.Errorf("--limit is %d; it must be from 1 to %d", limit, metastorepb.MaxUsageLimit))
-			case keyspace == "" && cmd.Flags().Changed("keyspace"):
+			case c.keyspace == "" && cmd.Flags().Changed("keyspace"):
 				return usageError(errors.New("--keyspace is empty; specify a name or omit the flag"))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
-				if keyspace != "" && keyspace != "default" {
-					ctx = metadata.AppendToOutgoingContext(ctx, metastorepb.KeyspaceHeader, keyspace)
-				}
 				r, err := metastorepb.NewUsageClient(client.ActiveConnection()).
 					Get(ctx, &metastorepb.UsageRequest{Prefix: []byte(strings.Join(args, "")), Limit: uint32(limit)})
 				switch {
@@ -64,7 +59,7 @@ func newUsageCommand() *cobra.Command {
 		},
 	}
 	c.registerFlags(cmd.Flags())
-	cmd.Flags().StringVar(&keyspace, "keyspace", "",
+	cmd.Flags().StringVar(&c.keyspace, "keyspace", "",
 		"Keyspace to report on, for cluster administrators (default: that of the endpoint).")
 	cmd.Flags().IntVar(&limit, "limit", 15,
 		"Maximum number of prefixes. The other tables get a third as many rows, but at least 5.")
