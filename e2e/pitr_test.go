@@ -106,6 +106,9 @@ var _ = Describe("Point-in-time recovery", longRunning, func() {
 		changes := c.awaitChangesCurrent(ctx)
 		Expect(changes.Gaps).To(BeZero())
 		Expect(changes.From.Time).To(BeTemporally("<=", d.startTime.Add(time.Second)))
+
+		By("recovering one key without a restore")
+		c.expectKeyRecovery(ctx, acknowledged[len(acknowledged)-1].key)
 	}, NodeTimeout(3*readyTimeout))
 })
 

@@ -33,6 +33,10 @@ e2e-tenants: control-plane-image ## run the e2e specs that start ten control pla
 e2e-on-metastore: ## run the e2e suite on a Kubernetes cluster whose own datastore is a three-member MetaStore cluster
 	@STORE=$(CURDIR)/bin/metastore ETCD_STORAGE_ENGINE=$(STORAGE_ENGINE) CLUSTER=local $(MAKE) e2e
 
+.PHONY: e2e-recover
+e2e-recover: ## delete a namespace of a Kubernetes cluster that runs on MetaStore, and recover it from the change archive
+	@E2E_FOCUS='A deleted namespace' $(MAKE) e2e-on-metastore
+
 .PHONY: test-kubeadm
 test-kubeadm: etcd-image ## create, migrate, upgrade and reset clusters with the real kubeadm; requires root, and micromamba or KUBEADM_BIN=; SCENARIO= is lifecycle, conversion or migration
 	@hack/cluster/kubeadm/test.sh $(SCENARIO)

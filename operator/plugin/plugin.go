@@ -73,7 +73,7 @@ func New(streams kubeapi.IOStreams) *cobra.Command {
 	})
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(s.newStatusCommand(), s.newMembersCommand(), s.newKeyspacesCommand(), s.newBackupCommand(),
-		s.newRestoreCommand(), s.newRecoverCommand(), s.newTopCommand(), s.newUsageCommand(),
+		s.newRestoreCommand(), s.newRecoverCommand(), s.newArchiveCommand(), s.newTopCommand(), s.newUsageCommand(),
 		s.newGrowCommand(), s.newResumeCommand(), s.newLogsCommand(), s.newCtlCommand(), s.newSupportBundleCommand())
 	return root
 }

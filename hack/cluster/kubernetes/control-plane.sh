@@ -8,17 +8,9 @@ pki=$STATE/pki
 export GOGC=300 # trade memory for CPU: the API server spends much of its time in garbage collection
 mkdir -p "$STATE/log"
 
-# start NAME COMMAND... runs a command in its own session. The process is killed when the namespace
-# is deleted.
-start() {
-  local log=$STATE/log/$1.log
-  shift
-  setsid nsenter --net="/run/netns/$NET_PREFIX" "$@" >"$log" 2>&1 </dev/null 9>&- &
-}
-
 if [ -z "${STORE:-}" ]; then
   # Skip fsync, because a test cluster does not need to survive a host crash.
-  start etcd "$BIN/etcd" --data-dir "$STATE/etcd" --unsafe-no-fsync --log-level warn \
+  start_in_control etcd "$BIN/etcd" --data-dir "$STATE/etcd" --unsafe-no-fsync --log-level warn \
     --listen-client-urls "$(store_client 1)" --advertise-client-urls "$(store_client 1)" --listen-peer-urls "$(store_peer 1)"
   members=1
 else
@@ -26,13 +18,13 @@ else
   initial=
   for n in $(seq 1 "$members"); do initial+=${initial:+,}store$n=$(store_peer "$n"); done
   for n in $(seq 1 "$members"); do
-    start "store$n" "$STORE" --name "store$n" --data-dir "$STATE/store$n" \
+    start_in_control "store$n" "$STORE" --name "store$n" --data-dir "$STATE/store$n" \
       --listen-client-urls "$(store_client "$n")" --advertise-client-urls "$(store_client "$n")" \
       --listen-peer-urls "$(store_peer "$n")" --initial-advertise-peer-urls "$(store_peer "$n")" --initial-cluster "$initial"
   done
 fi
 
-start kube-apiserver "$BIN/kube" kube-apiserver --etcd-servers="$(store_clients "$members")" \
+start_in_control kube-apiserver "$BIN/kube" kube-apiserver --etcd-servers="$(store_clients "$members")" \
   --advertise-address=$NODE_NET.1 --secure-port=6443 --service-cluster-ip-range=$SERVICE_NET.0.0/16 \
   --tls-cert-file="$pki/apiserver.crt" --tls-private-key-file="$pki/apiserver.key" --client-ca-file="$pki/ca.crt" \
   --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction --allow-privileged=true --profiling=false \
@@ -47,9 +39,6 @@ start kube-apiserver "$BIN/kube" kube-apiserver --etcd-servers="$(store_clients 
 
 LOG_HINT=$STATE/log/kube-apiserver.log wait_for 120 "kube-apiserver to be ready" kubectl get --raw /readyz
 
-start kube-controller-manager "$BIN/kube" kube-controller-manager --kubeconfig="$pki/controller-manager.conf" \
-  --leader-elect=false --use-service-account-credentials --service-account-private-key-file="$pki/sa.key" \
-  --root-ca-file="$pki/ca.crt" --cluster-signing-cert-file="$pki/ca.crt" --cluster-signing-key-file="$pki/ca.key" \
-  --node-monitor-grace-period=20s --bind-address=127.0.0.1 --profiling=false
-start kube-scheduler "$BIN/kube" kube-scheduler --kubeconfig="$pki/scheduler.conf" \
+"$KUBE_DIR/controller-manager.sh"
+start_in_control kube-scheduler "$BIN/kube" kube-scheduler --kubeconfig="$pki/scheduler.conf" \
   --leader-elect=false --bind-address=127.0.0.1 --profiling=false

@@ -48,6 +48,14 @@ is_cached() { [ -x "$BIN/$1" ] && grep -qx -e "$(stamp "$2")" -e bundle "$BIN/.$
 # are reachable.
 in_control() { nsenter --net="/run/netns/$NET_PREFIX" "$@"; }
 
+# start_in_control NAME COMMAND... runs a command there in its own session. The process is killed
+# when the namespace is deleted.
+start_in_control() {
+  local log=$STATE/log/$1.log
+  shift
+  setsid nsenter --net="/run/netns/$NET_PREFIX" "$@" >"$log" 2>&1 </dev/null 9>&- &
+}
+
 kubectl() { in_control env KUBECONFIG="$ADMIN_CONFIG" "$BIN/kube" kubectl "$@"; }
 
 # store_client N and store_peer N print the client and peer URL of member N of the control plane's
