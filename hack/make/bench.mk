@@ -20,6 +20,11 @@ backup-bench: build ## benchmark backing up KEYS keys, concurrent puts, and the 
 	@hack/cluster/kubernetes/binaries.sh etcd etcdutl
 	@ENGINE='$(ENGINE)' SCRATCH='$(SCRATCH)' hack/bench/backup-bench.sh $(or $(KEYS),1000000) $(or $(ROUNDS),3)
 
+.PHONY: recover-bench
+recover-bench: build ## compare recovering one key with a full restore, for stores of MEGABYTES (100 1000); SCRATCH= is the working directory
+	@hack/build/apt.sh time
+	@SCRATCH='$(SCRATCH)' hack/bench/recover-bench.sh $(or $(MEGABYTES),100 1000)
+
 .PHONY: replica-bench
 replica-bench: packages kube-assets ## measure a replica's lag at 5,000 writes/s, and the write pause of its promotion, with each of SIZES_MIB (100 and 1000) in etcd
 	@for size in $(or $(SIZES_MIB),100 1000); do $(WITH_ROCKSDB) env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets go test -tags $(ROCKSDB_TAGS) ./server/test/system \

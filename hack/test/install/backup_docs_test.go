@@ -14,6 +14,7 @@ var (
 	restoreAsTenant        = section{"backup/restore.md", "Restore a keyspace from the command line"}
 	archiveFromCommandLine = section{"backup/point-in-time-recovery.md", "PITR from the command line"}
 	copyKeyspaceBack       = section{"backup/disaster-recovery.md", "Clusters with keyspaces"}
+	recoverKey             = section{"backup/recover-keys.md", "Recover a key"}
 	takeOverDataDir        = section{"operate/migrate-from-etcd.md", "Take over an etcd data directory"}
 )
 
@@ -48,6 +49,16 @@ func TestKeyspaceRestoreDocsWorkAsWritten(t *testing.T) {
 	r.run("rm tenant-a.db && metastore keyspace delete tenant-a && metastore keyspace create tenant-a")
 	r.runAll(copyKeyspaceBack.text(t))
 	r.wantOutput(asTenant+"get greeting", "newer")
+}
+
+func TestKeyRecoveryDocsWorkAsWritten(t *testing.T) {
+	t.Parallel()
+	r := openTerminal(t)
+	address, settings := r.singleMember()
+	r.serve("metastore --data-dir=data", address, settings...)
+	r.environment = append(r.environment, "METASTORE_ENDPOINTS="+address)
+	r.runAll(recoverKey.text(t))
+	r.wantOutput("etcdctl get /config/app", "v1")
 }
 
 func TestChangeArchiveDocsWorkAsWritten(t *testing.T) {

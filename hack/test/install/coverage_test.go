@@ -46,7 +46,7 @@ var installationPages = []string{
 // ownSections are the sections whose commands have their own tests.
 var ownSections = slices.Concat(standaloneSections, keyspaceSections, []section{
 	oneMember, threeOnLinux, checkDataDir, upgradeOnLinux, replaceOnLinux, tlsOnLinux,
-	restoreSeveral, restoreAsTenant, archiveFromCommandLine, copyKeyspaceBack, takeOverDataDir,
+	restoreSeveral, restoreAsTenant, archiveFromCommandLine, copyKeyspaceBack, takeOverDataDir, recoverKey,
 	migrateLiveEtcd, rehearse, keepStandby, moveTenant,
 	installWithHelm, installWithKubectl, installWithoutRegistry, installInQuickstart, upgradeOperator,
 	removeOperator, reinstallOperator, removeEverything, deleteRemains,
