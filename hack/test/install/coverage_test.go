@@ -41,6 +41,7 @@ func isException(command string) bool {
 // all other pages, except those in ownSections.
 var installationPages = []string{
 	"install/kubernetes.md", "install/uninstall.md", "install/linux.md", "install/packages.md", "install/source.md",
+	"install/docker.md",
 }
 
 // ownSections are the sections whose commands have their own tests.
@@ -51,6 +52,7 @@ var ownSections = slices.Concat(standaloneSections, keyspaceSections, []section{
 	installWithHelm, installWithKubectl, installWithoutRegistry, installInQuickstart, upgradeOperator,
 	removeOperator, reinstallOperator, removeEverything, deleteRemains,
 	pushImages, renderManifest, pushMixedImages,
+	buildWithDocker, oneContainer, threeContainers, connectFromGo,
 }, packageSections)
 
 // packageSections are the sections that TestReleasePackagesInstall follows.
