@@ -113,7 +113,7 @@ func TestStandbyDocsWorkAsWritten(t *testing.T) {
 		if revision == nil {
 			t.Fatalf("the error names no revision: %s", refusal)
 		}
-		s.run(strings.Replace(discard, "=4711", "="+revision[1], 1))
+		s.run(strings.Replace(discard, "revision=22", "revision="+revision[1], 1))
 		s.wantOutput(at("east")+"get greeting", "forced")
 	})
 	t.Run("lost replica", func(t *testing.T) {
