@@ -83,7 +83,7 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 			u := RecoveryTarget{Revision: max(o.revision-int64(r.IntN(2)), 1)}
 			switch points := lastPointsWith(timeline, u.Revision); {
 			case len(points) == 0:
-				m.wantRefused(u, name, failure.NoRecoveryPoint, "cannot restore")
+				m.wantRefused(u, name, failure.NoRecoveryPoint, "cannot find")
 			case len(points) > 1:
 				for _, at := range points {
 					m.wantRefused(u, name, failure.NoRecoveryPoint, "--until="+at.Format(TargetTimeFormat))
