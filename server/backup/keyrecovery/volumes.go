@@ -63,7 +63,8 @@ func (k *kubernetesChecker) protectLivePVC(ctx context.Context, i *Item, live *k
 		i.set(Refuse, "the PVC is encrypted, so its PV is unknown, and Kubernetes could delete the volume's data")
 	case pv == nil || pv.ReclaimPolicy() == reclaimRetain:
 	case unbinds:
-		i.set(Refuse, "Kubernetes would delete PV %s of the present PVC with its data; to keep it, first run: %s", name, retainCommand(name))
+		i.set(Refuse, "Kubernetes would delete PV %s of the present PVC with its data; to keep it, first run: %s",
+			name, retainCommand(name))
 	case live.Terminating || isNamespaceDeleted:
 		k.warn("PVC %s is being deleted, and so will its data, unless you run this now: %s", i.objectName(), retainCommand(name))
 	}
