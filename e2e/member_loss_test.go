@@ -144,10 +144,12 @@ func (c *cluster) deletePods(ctx context.Context, n int) {
 // other members must keep their IDs.
 func (c *cluster) awaitReplaced(ctx context.Context, before map[string]string, ordinals ...int) {
 	GinkgoHelper()
+	// The operator replaces one member at a time, in the order of their random IDs, so any of them may be last.
+	deadline := time.Now().Add(time.Duration(len(ordinals)) * readyTimeout)
 	for _, ordinal := range ordinals {
 		name := c.podName(ordinal)
 		Eventually(func(ctx context.Context) string { return c.memberIDs(ctx)[name] }).
-			WithContext(ctx).WithTimeout(readyTimeout).ShouldNot(BeElementOf("", before[name]), func() string {
+			WithContext(ctx).WithTimeout(time.Until(deadline)).ShouldNot(BeElementOf("", before[name]), func() string {
 			object, err := c.get(ctx)
 			return fmt.Sprintf("member %s was not replaced; status %+v, error %v", name, object.Status, err)
 		})
