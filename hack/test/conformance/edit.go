@@ -52,6 +52,13 @@ func editEtcdTests(ctx context.Context, dir string) error {
 	}); err != nil {
 		return err
 	}
+	// TestEtcdUnixPeers signals its member, and would remove the data directory while the shutdown still writes to it.
+	if err := replaceIn(filepath.Join(dir, "e2e/etcd_config_test.go"), []replacement{
+		{`defer os\.Remove\("etcd\.unix:1"\)\n\trequire\.NoError\(t, err\)\n`,
+			"defer os.Remove(\"etcd.unix:1\")\n\trequire.NoError(t, err)\n\tdefer func() { _ = proc.Stop(); proc.Wait() }()\n"},
+	}); err != nil {
+		return err
+	}
 	// One test starts a member with this configuration file, which it expects two directories up. In etcd's
 	// repository, that is outside the module.
 	return os.WriteFile(filepath.Join(filepath.Dir(dir), exampleConfigName), exampleConfig, 0o644)
