@@ -76,6 +76,7 @@ hack/release/krew.sh "$out"/kubectl-metastore-*.tar.gz >"$out/krew-metastore-$VE
 for chart in metastore metastore-cluster; do
   pack -C charts "$chart" >"$out/chart-$chart-$VERSION.tgz"
 done
+install -m 755 config/kubeadm/kubeadm-migrate.sh "$out/"
 hack/release/manifest.sh "$out/metastore-$VERSION.yaml"
 # linked prints the Debian packages that own the statically linked libraries.
 linked() {

@@ -21,7 +21,7 @@ on() {
   shift
   "$KUBE_DIR/node.sh" exec "$n" env -i PATH="$STATE/bin:/usr/sbin:/usr/bin:/sbin:/bin" HOME="$STATE/node$n" \
     NODE="node$n" MEMBERS="node1=https://$(address 1):2380,node2=https://$(address 2):2380,node3=https://$(address 3):2380" \
-    REGISTRY="$REGISTRY" TAG="$TAG" KUBERNETES_VERSION="$KUBERNETES_VERSION" "$@"
+    IMAGE="$ETCD_IMAGE" REGISTRY="$REGISTRY" TAG="$TAG" KUBERNETES_VERSION="$KUBERNETES_VERSION" "$@"
 }
 
 # logged COMMAND... appends the command's output to $LOG, and prints its end if the command fails.
@@ -70,6 +70,7 @@ start_machines() {
   "$KUBE_DIR/cluster.sh" machines
   mkdir "$STATE/bin" "$STATE/images"
   ln -s "$KUBEADM_BIN"/{kubeadm,kubelet,kubectl} "$REPO_DIR/bin/metastore" "$BIN/etcdutl" "$STATE/bin/"
+  ln -s "$REPO_DIR/config/kubeadm/kubeadm-migrate.sh" "$STATE/bin/"
   ln -s "$SUITE_DIR/systemctl.sh" "$STATE/bin/systemctl"
   local name n images loader mkimage=$KUBE_CACHE/tools/mkimage
   # conda-forge's binaries are position-independent: they need the dynamic loader, but no libraries.

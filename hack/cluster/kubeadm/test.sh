@@ -98,6 +98,7 @@ upgrade() {
   run_block 1 'Upgrade the image' 2
   run_block 2 'Upgrade the image' 3
   run_block 3 'Upgrade the image' 3
+  run_block 1 'Upgrade the image' 4
 }
 
 reset() {
@@ -112,8 +113,15 @@ reset() {
 migration_step() {
   say "migration: $1"
   local n script
-  script=$(block 'Migrate a running cluster' 1 && block "$1" "${BLOCK:-1}")
+  script=$(block "$1" "${BLOCK:-1}")
   for n in "${@:2}"; do run_script "$n" "$script"; done
+}
+
+# expect_refusal STEP MESSAGE runs a step of the migration script out of order on the first node.
+expect_refusal() {
+  local output
+  if output=$(on 1 kubeadm-migrate.sh "$1" 2>&1); then die "the step $1 ran out of order"; fi
+  [[ $output = *"$2"* ]] || die "the step $1 was not refused with \"$2\": $output"
 }
 
 # abandon_migration moves one API server to the replica, and then goes back to etcd.
@@ -126,15 +134,24 @@ abandon_migration() {
 }
 
 migrate() {
-  migration_step '1. Start MetaStore' 1 2 3
-  migration_step '2. Replicate etcd' 1
+  expect_refusal replicate 'run the step start'
+  migration_step '1. Start MetaStore' 1 1 2 3 # each step can be repeated
+  expect_refusal move-apiserver 'run the step replicate'
+  migration_step '2. Replicate etcd' 1 1
+  expect_refusal promote 'run the step move-apiserver'
   migration_step '3. Move the API servers' 1 2 3
-  migration_step '4. Promote MetaStore' 1
-  # Going back would now delete the only current data. The failure that this logs is expected.
-  if (BLOCK=2 migration_step 'Go back to etcd' 1) 2>/dev/null; then die "the way back ran after the promotion"; fi
-  migration_step '5. Stop etcd' 1 2 3
-  migration_step "6. Take over etcd's place" 1 1 2 3 # the step can be repeated
-  run_block 1 'Upgrade the image' 1
+  expect_refusal stop-etcd 'run the step promote'
+  expect_refusal remove-replica 'run the step return-apiserver'
+  migration_step '4. Promote MetaStore' 1 1
+  # Going back would now delete the only current data.
+  expect_refusal return-apiserver 'etcd is not healthy'
+  expect_refusal take-over 'run the step stop-etcd'
+  migration_step '5. Stop etcd' 1 1 2 3
+  migration_step "6. Take over etcd's place" 1 1
+  expect_refusal record-image 'run the step take-over on every node'
+  expect_refusal remove-replica 'past the step stop-etcd'
+  migration_step "6. Take over etcd's place" 2 3
+  migration_step '7. Record the image' 1
 }
 
 lifecycle() {
@@ -163,7 +180,6 @@ conversion() {
   run_block 1 'Migrate a single node' 1
   wait_for 120 'the new image' runs_image 1 "$ETCD_IMAGE"
   verify "$ETCD_IMAGE" 1
-  run_block 1 'Upgrade the image' 1
   join 2
   verify "$ETCD_IMAGE" 1 2
 }
