@@ -1,4 +1,4 @@
-# Targets that rewrite committed test data. `make generate` runs none of them.
+# Targets that rewrite committed test data and pictures. `make generate` runs none of them.
 
 ##@ Test data
 
@@ -18,3 +18,7 @@ OLD_ETCD ?= v3.5.35 v3.6.16
 .PHONY: foreign-kinds
 foreign-kinds: require-go ## update the test data with the CRDs of the Prometheus operator, Flux and Argo CD, and kubeadm's configuration fields
 	@go run -tags $(GO_TAGS) ./hack/generate/foreigncrds hack/test/install/testdata/kinds
+
+.PHONY: screenshot
+screenshot: install-test-tools install-test-packages $(GOTESTSUM) ## take the manual's screenshot of the dashboard, with Chromium
+	@DASHBOARD_PICTURE=$(CURDIR)/docs/images/dashboard.png $(INSTALL_TESTS) -count=1 -run '^TestReleaseDashboardScreenshot$$'

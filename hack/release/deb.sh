@@ -13,7 +13,7 @@ install -D -m 644 config/debian/metastore.env "$root/etc/metastore.env"
 install -D -m 644 config/debian/metastore.service "$root/lib/systemd/system/metastore.service"
 install -D -m 644 LICENSE "$root/usr/share/doc/metastore/copyright"
 install -m 644 "$2"/* "$root/usr/share/doc/metastore"
-for page in CHANGELOG.md docs/*.md docs/*/*.md; do install -D -m 644 "$page" "$root/usr/share/doc/metastore/$page"; done
+for page in CHANGELOG.md docs/*.md docs/*/*.md docs/images/*; do install -D -m 644 "$page" "$root/usr/share/doc/metastore/$page"; done
 size=$(du -sk --apparent-size "$root/usr/bin/metastore" | cut -f1)
 
 install -D -m 755 -t "$root/DEBIAN" config/debian/{postinst,prerm,postrm}

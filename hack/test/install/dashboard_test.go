@@ -1,11 +1,13 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -66,13 +68,28 @@ func (b *browser) waitForText(selector, pattern string) {
 	b.waitForScript(fmt.Sprintf("document.querySelector(%q)?.innerText", selector), pattern)
 }
 
-func TestReleaseDashboardWorksInABrowser(t *testing.T) {
-	r, names := openTerminal(t), []string{"first", "second", hostileName}
-	var clients, peers, initial []string
+// planCluster chooses the client addresses of a cluster, and returns a function that starts its members.
+func (r *terminal) planCluster(names ...string) (clients []string, start func() []*exec.Cmd) {
+	var peers, initial []string
 	for _, name := range names {
-		clients, peers = append(clients, freeport.On("127.0.0.1")), append(peers, "http://"+freeport.On("127.0.0.1"))
+		clients = append(clients, freeport.On("127.0.0.1"))
+		peers = append(peers, "http://"+freeport.On("127.0.0.1"))
 		initial = append(initial, name+"="+peers[len(peers)-1])
 	}
+	return clients, func() (members []*exec.Cmd) {
+		for i, name := range names {
+			members = append(members, r.serve(fmt.Sprint("metastore --data-dir=", i), "", "ETCD_NAME="+name,
+				"ETCD_ELECTION_TIMEOUT=5000", "ETCD_INITIAL_CLUSTER="+strings.Join(initial, ","),
+				"ETCD_LISTEN_CLIENT_URLS=http://"+clients[i], "ETCD_ADVERTISE_CLIENT_URLS=http://"+clients[i],
+				"ETCD_LISTEN_PEER_URLS="+peers[i], "ETCD_INITIAL_ADVERTISE_PEER_URLS="+peers[i]))
+		}
+		return members
+	}
+}
+
+func TestReleaseDashboardWorksInABrowser(t *testing.T) {
+	r := openTerminal(t)
+	clients, startMembers := r.planCluster("first", "second", hostileName)
 	page := freeport.On("127.0.0.1")
 	dashboard := r.serve("metastore dashboard --endpoints="+clients[0]+" --listen="+page, "")
 	statusOf := func(method, host string) int {
@@ -97,13 +114,7 @@ func TestReleaseDashboardWorksInABrowser(t *testing.T) {
 	b := openBrowser(t, "http://"+page+"/")
 	b.waitForText("h1", "No member is responding")
 
-	var members []*exec.Cmd
-	for i, name := range names {
-		members = append(members, r.serve(fmt.Sprint("metastore --data-dir=", i), "", "ETCD_NAME="+name,
-			"ETCD_ELECTION_TIMEOUT=5000", "ETCD_INITIAL_CLUSTER="+strings.Join(initial, ","),
-			"ETCD_LISTEN_CLIENT_URLS=http://"+clients[i], "ETCD_ADVERTISE_CLIENT_URLS=http://"+clients[i],
-			"ETCD_LISTEN_PEER_URLS="+peers[i], "ETCD_INITIAL_ADVERTISE_PEER_URLS="+peers[i]))
-	}
+	members := startMembers()
 	b.waitForText("h1", "All members are healthy")
 	b.waitForText("#members", `(?s)`+regexp.QuoteMeta(hostileName)+`.*first.*second`)
 	b.waitForText("#members", `(?s)\bleader\b.* of 2.0 GiB`)
@@ -126,9 +137,6 @@ func TestReleaseDashboardWorksInABrowser(t *testing.T) {
 	b.waitForText("#keyspaces tbody tr td:nth-child(6)", `^[3-7]\d$`)
 	b.waitForText("#members tbody tr:nth-child(3) td:nth-child(5)", `^[3-7]\d$`)
 	stop(writer)
-	if file := os.Getenv("DASHBOARD_PICTURE"); file != "" {
-		b.saveScreenshot(file)
-	}
 
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
 	status, err := client.Status(t.Context(), clients[1])
@@ -154,14 +162,34 @@ func TestReleaseDashboardWorksInABrowser(t *testing.T) {
 	}
 }
 
-// saveScreenshot saves a screenshot, for developers who change the page's appearance.
-func (b *browser) saveScreenshot(file string) {
-	b.t.Helper()
+// TestReleaseDashboardScreenshot takes the manual's screenshot, which make screenshot saves.
+func TestReleaseDashboardScreenshot(t *testing.T) {
+	r := openTerminal(t)
+	clients, startMembers := r.planCluster("store-0", "store-1", "store-2")
+	startMembers()
+	r.useEndpoint(clients[0])
+	for _, name := range []string{"staging", "team-a"} {
+		r.runUntilDone(fmt.Sprintf("metastore keyspace get %s || metastore keyspace create %[1]s --quota-bytes=512Mi", name))
+	}
+	for _, load := range []string{
+		"txn-mixed --prefix=/registry/pods/ --value-size=5Ki --key-space=3000 --rate=150",
+		"put --prefix=/registry/events/ --value-size=1Ki --key-space=5000 --rate=60",
+		"put --prefix=/registry/leases/ --key-space=300 --rate=30",
+	} {
+		r.serve("metastore bench "+load+" --quiet --duration=10m --connections=3 --endpoints="+strings.Join(clients, ","), "")
+	}
+	page := freeport.On("127.0.0.1")
+	r.serve("metastore dashboard --endpoints="+clients[0]+" --listen="+page, "")
+	r.runUntilDone("curl --silent --fail --noproxy '*' http://" + page)
+	b := openBrowser(t, "http://"+page+"/")
+	b.waitForText("h1", "All members are healthy")
+	b.waitForText("#keyspaces tbody tr td:nth-child(6)", `^[1-9]\d+$`)
+	b.waitForText("main", `(?s)Usage.*/registry/pods/.*Load.*/registry/leases/`)
 	picture, err := chromedp.Run(b.tab, chromedp.FullScreenshot(100))
 	if err == nil {
-		err = os.WriteFile(file, picture, 0o600)
+		err = os.WriteFile(cmp.Or(os.Getenv("DASHBOARD_PICTURE"), filepath.Join(t.TempDir(), "dashboard.png")), picture, 0o644)
 	}
 	if err != nil {
-		b.t.Fatal(err)
+		t.Fatal(err)
 	}
 }
