@@ -6,7 +6,7 @@ MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 
 # The only place to change the version. `make generate` copies it into the code, the charts and config.
-VERSION        ?= 0.4.0
+VERSION        ?= 0.5.0
 # The commits of the earlier releases, oldest first, and the one that an upgrade test starts from.
 RELEASES       := 46f06bc a506f17b 825b350b 19eb3781
 RELEASED       ?= $(firstword $(RELEASES))

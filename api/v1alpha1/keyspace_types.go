@@ -61,8 +61,8 @@ type KeyspacesSpec struct {
 	// +optional
 	Limits *KeyspaceLimits `json:"limits,omitempty"`
 
-	// MaxGroups is the maximum number of Raft groups. Each group has its own leader, which spreads the write
-	// load of many keyspaces across members. When a leader is overloaded, the operator adds a group and moves
+	// MaxGroups is the maximum number of Raft groups. Each group has its own leader and Raft log, and costs
+	// additional CPU on every member. When a leader is overloaded, the operator adds a group and moves
 	// keyspaces to it without downtime. No group is added during an unfinished upgrade, and groups cannot be
 	// removed. Defaults to 1.
 	//

@@ -2,8 +2,8 @@ apiVersion: v2
 name: metastore
 description: The operator for MetaStore, a replicated metadata store compatible with the etcd v3 API
 type: application
-version: 0.4.0
-appVersion: "0.4.0"
+version: 0.5.0
+appVersion: "0.5.0"
 kubeVersion: ">=1.31.0-0"
 keywords: [etcd, raft, metadata, operator]
 home: https://metastore.io

@@ -38,13 +38,13 @@ spec:
                   app.kubernetes.io/instance: metastore
       containers:
       - name: operator
-        image: metastore.io/metastore-operator:0.4.0
+        image: metastore.io/metastore-operator:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - /metastore-operator
         args:
         - --leader-elect
-        - --server-image=metastore.io/metastore:0.4.0
+        - --server-image=metastore.io/metastore:0.5.0
         ports:
         - name: metrics
           containerPort: 8080

@@ -10,7 +10,7 @@ import (
 
 // DefaultServerImage is the members' image, unless the operator's flags or the spec override it.
 // `make generate` sets its tag to the Makefile's version.
-const DefaultServerImage = "metastore.io/metastore:0.4.0"
+const DefaultServerImage = "metastore.io/metastore:0.5.0"
 
 // MemberImage returns the image that members run. If spec.image has a tag or a digest, it is used unchanged.
 // Otherwise spec.version is the tag. Missing parts come from the operator's default image, whose digest applies

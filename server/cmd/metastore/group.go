@@ -12,8 +12,9 @@ import (
 )
 
 const groupLongHelp = `Manage the Raft groups of a cluster. Each group has one leader, which does most of the work.
-With several groups, writes to different keyspaces are spread across all members. A new
-keyspace is placed in the least loaded group. The default keyspace is in group 1.
+Keyspaces in different groups have separate Raft logs and leaders, but each group costs CPU,
+and groups cannot be removed. A new keyspace is placed in the least loaded group. The default
+keyspace is in group 1.
 
 In a member's container, the endpoint and certificates are taken from the member's
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
@@ -21,7 +22,7 @@ configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 func newGroupCommand() *cobra.Command {
 	c := &connectionFlags{}
 	cmd := &cobra.Command{
-		Use: "group", Short: "Manage Raft groups, which spread writes across members", Long: groupLongHelp,
+		Use: "group", Short: "Manage Raft groups, which give keyspaces their own leaders", Long: groupLongHelp,
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.registerFlags(cmd.PersistentFlags())
