@@ -46,12 +46,16 @@ func loseLeaderOf(t *testing.T, members []*member.Member, group uint32, signal s
 	for g, c := range clients {
 		before[g] = c.p95After(t, began, n)
 	}
+	disk := startDiskProbe(t)
 	leader.Signal(signal)
 	lost := time.Now()
 	for g, c := range clients {
 		after := c.p95After(t, lost, n)
-		t.Logf("the leader of group %d gets %q: p95 of puts in group %d is %s before and %s after", group, signal, g, before[g], after)
-		if g != group && after > 2*before[g]+schedulingSlack {
+		stall := disk.longestSync()
+		t.Logf("the leader of group %d gets %q: p95 of puts in group %d is %s before and %s after; the disk stalled for %s",
+			group, signal, g, before[g], after, stall)
+		// On the leader and on a follower, a put can wait for the sync that is in progress and then for its own.
+		if g != group && after > 2*before[g]+4*stall+schedulingSlack {
 			t.Errorf("puts in group %d take longer without the leader of group %d", g, group)
 		}
 	}
