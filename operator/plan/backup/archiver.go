@@ -252,8 +252,9 @@ func (p ArchiverProgress) ApplyToStatus(s v1alpha1.ChangesStatus, state ArchiveS
 	s.From = nil
 	s.Until = truncateToSecond(p.WindowEnd)
 	s.Revision = p.ArchivedRevision
-	if !p.WindowStart.IsZero() { // round up, so that the reported time is restorable
-		s.From = truncateToSecond(p.WindowStart.Add(time.Second - 1))
+	// Round up, so that the reported time is restorable. A new archive may not contain a whole second yet.
+	if from := truncateToSecond(p.WindowStart.Add(time.Second - 1)); !p.WindowStart.IsZero() && !s.Until.Before(from) {
+		s.From = from
 	}
 	return s
 }

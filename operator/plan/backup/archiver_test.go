@@ -133,6 +133,19 @@ func TestArchiveStatusIsUpdatedOnceAMinute(t *testing.T) {
 	}
 }
 
+func TestRecoveryWindowNeverStartsAfterItsEnd(t *testing.T) {
+	start := at(t, "2026-03-01T12:00:00Z").Add(250 * time.Millisecond)
+	p := ArchiverProgress{WindowStart: start, WindowEnd: start.Add(100 * time.Millisecond)}
+	s := p.ApplyToStatus(v1alpha1.ChangesStatus{}, ArchiveCurrent)
+	if s.From != nil {
+		t.Errorf("the window starts at %s and ends at %s", s.From, s.Until)
+	}
+	p.WindowEnd = start.Add(time.Second)
+	if s = p.ApplyToStatus(s, ArchiveCurrent); s.From == nil || !s.From.Equal(s.Until) {
+		t.Errorf("the first restorable second is not reported at once: %+v", s)
+	}
+}
+
 func TestEachGapStartsOneBackup(t *testing.T) {
 	c := newScheduleSim(t, "@yearly", "", "2026-03-01T12:00:00Z")
 	c.duration = time.Minute
