@@ -64,12 +64,24 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
+	return newFileLock(f)
+}
+
+// fileLock is an exclusive lock on an open file.
+type fileLock struct{ file *os.File }
+
+// newFileLock locks a file, and takes ownership of it.
+func newFileLock(f *os.File) (io.Closer, error) {
 	if err := lockFile(f); err != nil {
 		_ = f.Close() // nothing was written, so a failed Close loses nothing
-		return nil, fmt.Errorf("lock %s: %w", name, err)
+		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
-	return f, nil // closing the file releases the lock
+	return fileLock{f}, nil
 }
+
+// Close releases the lock. Closing the file is not enough, because a child process shares the file between
+// its fork and its exec.
+func (l fileLock) Close() error { return errors.Join(unlockFile(l.file), l.file.Close()) }
 
 // osFile adapts os.File to the File interface.
 type osFile struct{ *os.File }

@@ -12,6 +12,8 @@ import (
 // Without one, two processes could write to the same data directory.
 func lockFile(*os.File) error { return errors.ErrUnsupported }
 
+func unlockFile(*os.File) error { return errors.ErrUnsupported }
+
 // syncDirectory does nothing, because these platforms cannot sync a directory.
 func syncDirectory(*os.File) error { return nil }
 

@@ -19,6 +19,8 @@ func lockFile(f *os.File) error {
 	return err
 }
 
+func unlockFile(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
+
 func syncDirectory(f *os.File) error { return f.Sync() }
 
 // ownerOf formats the user and group IDs of a file.

@@ -2,7 +2,6 @@ package disk
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -178,11 +177,7 @@ func (o *overlayFS) Lock(name string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := lockFile(f); err != nil {
-		_ = f.Close() // the file was opened only to lock it, so a failed Close loses nothing
-		return nil, fmt.Errorf("lock %s: %w", name, err)
-	}
-	return f, nil
+	return newFileLock(f)
 }
 
 // overlayHandle is an open file.
