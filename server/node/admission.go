@@ -216,7 +216,7 @@ func (q *priorStartChecker) handleReply(r peerClusterInfoReply) (done bool, err 
 		r.err = q.recordResponse(r.memberID, r.clusterInfo)
 	}
 	if q.lastErrByMemberID[r.memberID] = r.err; r.err != nil {
-		return false, nil
+		q.admissionDecider.RecordFailure(r.memberID)
 	}
 	self := strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
 	switch q.admissionDecider.Decide() {

@@ -92,6 +92,32 @@ func TestEmptyMemberWaitsForPeerConfirmation(t *testing.T) {
 	})
 }
 
+// Two members that have lost their data form a majority, but must not bootstrap a second history. The member
+// that has the data always responds last, because it first waits for a leader.
+func TestEmptyMajorityWaitsForTheMemberWithData(t *testing.T) {
+	t.Parallel()
+	configs := threeConfigs(t)
+	nodes := startReady(t, configs...)
+	stopAndWipe(t, nodes[0])
+	stopAndWipe(t, nodes[1])
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	errs := make(chan error, 2)
+	for _, c := range configs[:2] {
+		go func() {
+			empty, err := Start(ctx, c)
+			if err == nil {
+				err = empty.Wait(ctx)
+				_ = empty.Stop(context.Background()) // The error of Wait is the one that matters.
+			}
+			errs <- err
+		}()
+	}
+	for _, err := range []error{<-errs, <-errs} {
+		wantDataLostError(t, err)
+	}
+}
+
 // startGrownCluster starts a single-member cluster and then adds two members.
 func startGrownCluster(t *testing.T, engine string) []*Node {
 	t.Helper()

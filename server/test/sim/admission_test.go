@@ -170,15 +170,19 @@ func (r *process) answerAdmission(about uint64, reply func(*admissionResponse)) 
 // handleResponse processes a peer's response, which is nil if the query failed.
 func (q *admissionCheck) handleResponse(id uint64, a *admissionResponse) {
 	q.inFlight[id] = false
-	if q.decided || a == nil {
+	if q.decided {
 		return
 	}
-	for _, m := range a.members {
-		q.addPeer(m)
+	if a == nil {
+		q.decider.RecordFailure(id)
+	} else {
+		for _, m := range a.members {
+			q.addPeer(m)
+		}
+		q.decider.RecordResponse(id, a.Response)
+		q.r.w.tracef("%d has an empty disk, and %d answers %+v", q.r.m.id, id, a.Response)
 	}
-	q.decider.RecordResponse(id, a.Response)
 	does := q.decider.Decide()
-	q.r.w.tracef("%d has an empty disk, and %d answers %+v: %d", q.r.m.id, id, a.Response, does)
 	if does == admission.Undecided {
 		return
 	}

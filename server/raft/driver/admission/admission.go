@@ -8,6 +8,8 @@ type Decider struct {
 	// initialVoterCount is the number of voters in this member's initial cluster configuration.
 	maxVoterCount, initialVoterCount int
 	responsesByMember                map[uint64]Response
+	// queried holds the members to which a query has ended, with or without a response.
+	queried map[uint64]bool
 }
 
 // Response is another member's answer to a member that is starting with an empty data directory (the
@@ -48,8 +50,16 @@ const (
 
 // NewDecider returns a Decider for a member of a group with the given number of voters.
 func NewDecider(voters int) *Decider {
-	return &Decider{maxVoterCount: voters, initialVoterCount: voters, responsesByMember: map[uint64]Response{}}
+	return &Decider{
+		maxVoterCount:     voters,
+		initialVoterCount: voters,
+		responsesByMember: map[uint64]Response{},
+		queried:           map[uint64]bool{},
+	}
 }
+
+// RecordFailure records that a query to a member has failed or timed out.
+func (d *Decider) RecordFailure(member uint64) { d.queried[member] = true }
 
 // RecordResponse merges a member's response with its earlier ones.
 func (d *Decider) RecordResponse(from uint64, resp Response) {
@@ -59,6 +69,7 @@ func (d *Decider) RecordResponse(from uint64, resp Response) {
 	resp.HasEmptyLog = resp.HasEmptyLog || old.HasEmptyLog
 	resp.IsLeader = resp.IsLeader || old.IsLeader
 	d.responsesByMember[from] = resp
+	d.queried[from] = true
 	d.maxVoterCount = max(d.maxVoterCount, resp.VoterCount)
 }
 
@@ -89,16 +100,20 @@ func (d *Decider) Decide() Decision {
 		// A responder runs an older version, which reports neither an empty log nor leadership. Apply the
 		// rule of those versions, which admit any member that is not known to have started before.
 		return Admitted
-	case empty == len(d.responsesByMember) && empty+1 > d.maxVoterCount/2:
-		// Admit the member, because a new cluster is bootstrapping: this member and those that responded form
-		// a majority, and all have empty logs. If any of them had entries, this member might have
-		// acknowledged them before losing its data, and would have to wait for a leader. One case cannot be
-		// detected: a member that has data, but is down and never reached the others.
-		return Admitted
 	case hasLeader:
 		// Admit the member, because a confirmed leader has no record that it ever started. No data can be
 		// lost: the leader's entries are stored on a majority without this member, and the leader would know
 		// if this member had acknowledged any entry in the current term.
+		return Admitted
+	case len(d.queried)+1 < d.initialVoterCount:
+		// Wait for the remaining queries. A member that has data but no leader responds later than the empty
+		// ones, which might be a majority.
+		return Undecided
+	case empty == len(d.responsesByMember) && empty+1 > d.maxVoterCount/2:
+		// Admit the member, because a new cluster is bootstrapping: this member and those that responded form
+		// a majority, and all have empty logs. If any of them had entries, this member might have
+		// acknowledged them before losing its data, and would have to wait for a leader. One case cannot be
+		// detected: the only members that have data are down or unreachable.
 		return Admitted
 	case even && len(d.responsesByMember) >= d.maxVoterCount/2:
 		// Admit the member without waiting for a leader, since none may be electable without its vote. This

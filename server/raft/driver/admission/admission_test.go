@@ -57,8 +57,27 @@ func TestDecide(t *testing.T) {
 		for i, a := range c.answers {
 			d.RecordResponse(uint64(i+2), a)
 		}
+		for i := len(c.answers); i < c.voters-1; i++ {
+			d.RecordFailure(uint64(i + 2))
+		}
 		if got := d.Decide(); got != c.want {
 			t.Errorf("%s of %d: %v, not %v", c.name, c.voters, got, c.want)
+		}
+	}
+}
+
+func TestEmptyMajorityWaitsForEveryQuery(t *testing.T) {
+	for voters := 3; voters <= 7; voters++ {
+		d := NewDecider(voters)
+		for id := 2; id < voters; id++ {
+			d.RecordResponse(uint64(id), Response{HasEmptyLog: true})
+		}
+		if got := d.Decide(); got != Undecided {
+			t.Errorf("%d voters, one query is pending: got %v", voters, got)
+		}
+		d.RecordFailure(uint64(voters))
+		if got := d.Decide(); got != Admitted {
+			t.Errorf("%d voters, the last query failed: got %v", voters, got)
 		}
 	}
 }
@@ -67,6 +86,8 @@ func TestDecide(t *testing.T) {
 // member could have forgotten, even if it has entries now.
 func TestDeciderRemembersResponses(t *testing.T) {
 	d := NewDecider(5)
+	d.RecordFailure(4)
+	d.RecordFailure(5)
 	d.RecordResponse(2, Response{HasEmptyLog: true, Term: 1})
 	d.RecordResponse(2, Response{Term: 4})
 	if got := d.Decide(); got != Undecided {
