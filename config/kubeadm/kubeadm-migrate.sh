@@ -66,14 +66,16 @@ wait_for() {
 # ctl ENDPOINTS ARGUMENT... runs an etcdctl command.
 ctl() { metastore ctl "${TLS[@]}" --endpoints="$1" "${@:2}"; }
 
-# members ENDPOINT prints a line for each member: ID,STATUS,NAME,PEER_URL,CLIENT_URL,IS_LEARNER.
-members() { ctl "$1" member list | tr -d ' '; }
+# members ENDPOINT [FLAG] prints a line for each member: ID,STATUS,NAME,PEER_URL,CLIENT_URL,IS_LEARNER.
+members() { ctl "$1" member list "${@:2}" | tr -d ' '; }
 
 is_healthy() { ctl "$1" endpoint health; }
 
 has_exited() { ! pgrep -f "$1"; }
 
-is_apiserver_ready() { kubectl --server=https://127.0.0.1:6443 --tls-server-name=kubernetes get --raw=/readyz; }
+local_kubectl() { kubectl --server=https://127.0.0.1:6443 --tls-server-name=kubernetes --request-timeout=20s "$@"; }
+
+is_apiserver_ready() { local_kubectl get --raw=/readyz; }
 
 image_of() { sed -n 's/^ *image: //p' "$1"; }
 
@@ -110,19 +112,42 @@ with_image() {
 }
 
 require_image() {
-  [[ $1 =~ ^[[:alnum:]._:/-]+/etcd:[[:alnum:]._-]+$ ]] ||
-    die "the image is '$1', but kubeadm needs REGISTRY/etcd:TAG, such as registry.example.org/etcd:3.7.3-metastore.1.2.3"
+  [[ $1 =~ ^[[:alnum:]._:/-]+/etcd:[0-9.]+-metastore\.[[:alnum:]._-]+$ ]] ||
+    die "the image is '$1', but must be REGISTRY/etcd:TAG with MetaStore's own tag," \
+      'such as registry.example.org/etcd:3.7.3-metastore.1.2.3'
+}
+
+# save_manifests checks that MetaStore can replace etcd's pod, and saves the original manifests.
+save_manifests() {
+  local copies flags
+  [[ $(image_of $MANIFESTS/etcd.yaml) != *-metastore.* ]] || die 'this node already runs MetaStore'
+  copies=$(grep -dskip -lE '^  name: (etcd|kube-apiserver)$' $MANIFESTS/* | grep -vE '/(etcd|kube-apiserver)\.yaml$' || true)
+  [ -z "$copies" ] || die "the kubelet would keep running this copy of a manifest, so move it out of $MANIFESTS: $copies"
+  mapfile -t flags < <(with_image - $MANIFESTS/etcd.yaml | sed -n 's/^ *- \(--.*\)/\1/p')
+  env -i PATH="$PATH" metastore "${flags[@]}" --version >/dev/null ||
+    die "correct these flags in $MANIFESTS/etcd.yaml, and repeat the step"
+  rm -rf $SAVED
+  mkdir $SAVED
+  cp $MANIFESTS/etcd.yaml $MANIFESTS/kube-apiserver.yaml $SAVED
+}
+
+# replica_phase prints the phase that the local member reports, such as FOLLOWING.
+replica_phase() {
+  metastore replica status --json "${TLS[@]}" --endpoints=$REPLICA | sed -n 's/.*"phase":"REPLICA_\([A-Z]*\)".*/\1/p'
 }
 
 require_started() { [ -s "$SAVED/image" ] || die "run the step start on this node first"; }
 
 require_etcd_not_stopped() { [ ! -e "$ETCD_DATA_ASIDE" ] || die "this node is past the step stop-etcd: $ETCD_DATA_ASIDE exists"; }
 
-# require_current_etcd fails once etcd is stale: a promotion fences it, which makes it unhealthy.
+# require_current_etcd fails once etcd is stale. A promotion fences it, which makes it unhealthy until
+# somebody disarms the alarm, so the replica is asked too, if it still runs.
 require_current_etcd() {
   require_started
   require_etcd_not_stopped
   is_healthy $ETCD || die "etcd is not healthy, so nothing was changed; if the promotion has fenced it, repeat the step promote"
+  [[ $(replica_phase 2>/dev/null) != PROMOT* ]] ||
+    die 'MetaStore is promoted and etcd is stale, so nothing was changed; repeat the step promote'
 }
 
 step_start() {
@@ -133,10 +158,7 @@ step_start() {
   etcd_members=$(members $ETCD)
   (($(wc -l <<<"$etcd_members") >= 3)) ||
     die "etcd has fewer than three members; add control plane nodes, or use the step convert for a single one"
-  if [ ! -s $SAVED/image ]; then
-    mkdir -p $SAVED
-    cp $MANIFESTS/etcd.yaml $MANIFESTS/kube-apiserver.yaml $SAVED
-  fi
+  [ -e $MANIFESTS/metastore.yaml ] || save_manifests
   echo "$image" >$SAVED/image
   cluster=$(cut -d, -f3,4 <<<"$etcd_members" | tr , = | paste -sd,)
   manifest=$(with_image '<image>' $SAVED/etcd.yaml | sed -E \
@@ -144,7 +166,7 @@ step_start() {
     -e "s|--initial-cluster=.*|--initial-cluster=$cluster|" \
     -e '/--initial-cluster-state=/d' \
     -e 's|--data-dir=.*|&/metastore|' \
-    -e 's/(:|port: |Port: )23(79|80|81)\b/\124\2/g' \
+    -e 's/(:|port: |Port: )23(79|80|81)([,"]|$)/\124\2\3/g' \
     -e "s|<image>|$image|")
   start_pod metastore "$manifest"
   say 'Done. After all nodes, run: replicate'
@@ -160,18 +182,14 @@ step_replicate() {
   say 'Done. On one node at a time, run: move-apiserver'
 }
 
-# replica_phase prints the phase that the local member reports, such as FOLLOWING.
-replica_phase() {
-  metastore replica status --json "${TLS[@]}" --endpoints=$REPLICA | sed -n 's/.*"phase":"REPLICA_\([A-Z]*\)".*/\1/p'
-}
-
-has_data() { [[ $(replica_phase) =~ ^(FOLLOWING|PROMOTING|PROMOTED)$ ]]; }
-
 step_move_apiserver() {
+  local phase
   require_started
   require_etcd_not_stopped
   wait_for MetaStore is_healthy $REPLICA
-  has_data || die "MetaStore does not have etcd's data yet; run the step replicate first"
+  phase=$(replica_phase)
+  [[ $phase =~ ^(FOLLOWING|PROMOTING|PROMOTED)$ ]] ||
+    die "MetaStore does not have etcd's data yet; run the step replicate first"
   stop_apiserver
   start_apiserver 2479
   say 'Done. After all nodes, run: promote'
@@ -181,39 +199,60 @@ require_moved_apiserver() {
   grep -qe '--etcd-servers=.*:2479' $MANIFESTS/kube-apiserver.yaml || die 'run the step move-apiserver on every node first'
 }
 
+# have_all_apiservers_moved reads the mirror pods, which can lag behind the manifests by a minute.
+have_all_apiservers_moved() {
+  local pods list
+  pods=$(local_kubectl -n kube-system get pods -l component=kube-apiserver \
+    -o jsonpath='{range .items[*]}{.spec.nodeName} {.spec.containers[0].command}{"\n"}{end}') || return
+  list=$(members $REPLICA) || return
+  if grep -ve '--etcd-servers=[^"]*:2479' <<<"$pods" | sed 's/ .*/ still uses etcd/' | grep .; then return 1; fi
+  (($(wc -l <<<"$pods") >= $(wc -l <<<"$list"))) || { echo "a node has no kube-apiserver pod" && return 1; }
+}
+
 step_promote() {
+  local phase
   require_started
   require_moved_apiserver
+  phase=$(replica_phase)
+  [[ $phase = PROMOT* ]] || wait_for 'the step move-apiserver to finish on every node' have_all_apiservers_moved
   metastore replica promote "${TLS[@]}" --endpoints=$REPLICA
   say 'Done. On every node, run: stop-etcd'
 }
 
 step_stop_etcd() {
+  local phase
   require_started
   if [ ! -e $ETCD_DATA_ASIDE ]; then
-    [ "$(replica_phase)" = PROMOTED ] || die 'MetaStore is not promoted, so etcd is still needed; run the step promote first'
+    phase=$(replica_phase) || die "this node's MetaStore does not respond, so nothing was changed"
+    [ "$phase" = PROMOTED ] || die 'MetaStore is not promoted, so etcd is still needed; run the step promote first'
+    require_moved_apiserver
     stop_pod etcd '^etcd .*:2380'
     mv -T $DATA/member $ETCD_DATA_ASIDE
   fi
   say 'Done. After all nodes, run on one node at a time: take-over'
 }
 
-# save_membership records the members while the local one still runs, for a repetition of take-over.
-save_membership() {
-  [ ! -s $SAVED/members ] || return 0
-  ctl $REPLICA endpoint status | cut -d, -f2 | tr -d ' ' >$SAVED/member-id
-  members $REPLICA >$SAVED/members.new
-  mv $SAVED/members.new $SAVED/members
+# update_peer_url gives the member etcd's peer URL in the cluster, and saves the membership. The member
+# still runs, so the rest of take-over needs no quorum, and can be repeated whatever the other nodes do.
+update_peer_url() {
+  local list peer_url id
+  peer_url=$(sed -n 's/.*--initial-advertise-peer-urls=//p' $SAVED/etcd.yaml)
+  list=$(members $REPLICA --consistency=s) || die "this node's MetaStore does not respond, so nothing was changed"
+  if [[ $list != *",$peer_url,"* ]]; then
+    ctl $REPLICA endpoint health --cluster ||
+      die 'a member is not healthy, so stopping this one would lose the quorum; wait for it, or remove it, and repeat the step'
+    id=$(ctl $REPLICA endpoint status | cut -d, -f2 | tr -d ' ')
+    stop_apiserver
+    ctl $REPLICA member update "$id" --peer-urls="$peer_url"
+  fi
+  echo "$list" >$SAVED/members
 }
 
 step_take_over() {
-  local id peer_url others cluster manifest
+  local cluster manifest
   require_started
   [ -e $ETCD_DATA_ASIDE ] || die 'run the step stop-etcd on every node first'
-  save_membership
-  id=$(<$SAVED/member-id)
-  peer_url=$(sed -n 's/.*--initial-advertise-peer-urls=//p' $SAVED/etcd.yaml)
-  others=$(grep -v "^$id," $SAVED/members | cut -d, -f5 | paste -sd,)
+  [ -s $SAVED/members ] || update_peer_url
   cluster=$(cut -d, -f3,4 $SAVED/members | sed 's/,/=/; s/:2480$/:2380/' | paste -sd,)
   # The manifest lists all members, so that a node that loses its data cannot found a second cluster.
   manifest=$(with_image "$(<$SAVED/image)" $SAVED/etcd.yaml | sed -E \
@@ -222,9 +261,6 @@ step_take_over() {
 
   stop_apiserver
   stop_replica
-  if [[ $(members "$others") != *",$peer_url,"* ]]; then
-    ctl "$others" member update "$id" --peer-urls="$peer_url"
-  fi
   if [ -d $DATA/metastore ]; then
     find $DATA/metastore -mindepth 1 -maxdepth 1 -exec mv -t $DATA {} +
     rmdir $DATA/metastore
@@ -269,8 +305,11 @@ step_remove_replica() {
 step_convert() {
   local manifest list
   require_image "$1"
-  list=$(members $ETCD)
-  (($(wc -l <<<"$list") == 1)) || die 'etcd has several members; use the step start instead'
+  if [[ $(image_of $MANIFESTS/etcd.yaml) != *-metastore.* ]]; then
+    list=$(members $ETCD)
+    (($(wc -l <<<"$list") == 1)) || die 'etcd has several members; use the step start instead'
+    save_manifests
+  fi
   manifest=$(with_image "$1" $MANIFESTS/etcd.yaml)
   start_pod etcd "$manifest"
   wait_for 'MetaStore to convert the data' metastore upgrade status "${TLS[@]}" --endpoints=$ETCD

@@ -33,7 +33,7 @@ writer() {
     sleep 0.1
     n=$((++turn % 3 + 1)) status=0
     api $n /readyz --max-time 2 >/dev/null 2>&1 || continue
-    response=$(write $n $turn 2>&1) || status=$?
+    response=$(write $n "$(date +%s%N)" 2>&1) || status=$?
     # kube-apiserver refuses such a request before it reaches a handler, and asks clients to retry.
     [[ $response != *'"message":"apiserver is shutting down"'* ]] || continue
     case $status in
@@ -45,6 +45,7 @@ writer() {
 }
 
 start_writer() {
+  rm -f "$STATE/stop" "$STATE/write-times"
   writer &
   writer_pid=$!
   wait_for 60 'the first write' test -s "$STATE/write-times"

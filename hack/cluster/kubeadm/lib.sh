@@ -81,7 +81,7 @@ start_machines() {
   done
   "$mkimage" -o "$STATE/images/etcd.tar" -t "metastore.test/etcd:$UPSTREAM_TAG" "$SOURCE_ETCD:/usr/local/bin/etcd"
   "$mkimage" -o "$STATE/images/next.tar" -t "$REGISTRY/etcd:$NEXT_TAG" -link /usr/local/bin/etcd=/metastore \
-    "$REPO_DIR/bin/metastore:/metastore"
+    -link /usr/local/bin/etcdctl=/metastore "$REPO_DIR/bin/metastore:/metastore"
   "$KUBE_DIR/cluster.sh" load "$STATE"/images/*.tar "$REPO_DIR/dist/metastore-etcd.tar"
   rm -r "$STATE/images"
   { echo '127.0.0.1 localhost' && for n in 1 2 3; do echo "$(address $n) node$n"; done; } >"$STATE/hosts"

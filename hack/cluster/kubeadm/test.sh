@@ -4,7 +4,7 @@
 #
 #   lifecycle   create a cluster on MetaStore, join, restore, renew, upgrade, reset
 #   conversion  create one node on etcd, change its image, join
-#   migration   create a cluster on etcd, migrate it while a client writes, upgrade, reset, join
+#   migration   create a cluster on etcd, migrate it while a client writes, reset, join, upgrade, go back
 #
 # KUBEADM_BIN is a directory with kubeadm, kubelet, kubectl and the statically linked control plane
 # binaries. Without it, they are downloaded from conda-forge. KEEP=1 leaves the nodes running.
@@ -117,11 +117,21 @@ migration_step() {
   for n in "${@:2}"; do run_script "$n" "$script"; done
 }
 
-# expect_refusal STEP MESSAGE runs a step of the migration script out of order on the first node.
-expect_refusal() {
+# expect_failure MESSAGE COMMAND... runs a command on the first node, where it must fail with the message.
+expect_failure() {
   local output
-  if output=$(on 1 kubeadm-migrate.sh "$1" 2>&1); then die "the step $1 ran out of order"; fi
-  [[ $output = *"$2"* ]] || die "the step $1 was not refused with \"$2\": $output"
+  if output=$(on 1 env WAIT_SECONDS=10 "${@:2}" 2>&1); then die "not refused: ${*:2}"; fi
+  [[ $output = *"$1"* ]] || die "not refused with \"$1\": ${*:2}: $output"
+}
+
+# expect_refusal STEP MESSAGE runs a step of the migration script out of order.
+expect_refusal() { expect_failure "$2" kubeadm-migrate.sh "$1"; }
+
+# expect_refused_manifests STEP EDIT MESSAGE runs a step on edited manifests, which the kubelet does not see.
+expect_refused_manifests() {
+  # shellcheck disable=SC2016 # The node's shell expands the script.
+  expect_failure "$3" unshare --mount bash -ec 'cd; rm -rf edited; cp -r $0 edited; mount --bind edited $0; cd $0
+    eval "$2"; kubeadm-migrate.sh "$1" "$IMAGE"' /etc/kubernetes/manifests "$1" "$2"
 }
 
 # abandon_migration moves one API server to the replica, and then goes back to etcd.
@@ -133,25 +143,53 @@ abandon_migration() {
   BLOCK=2 migration_step 'Go back to etcd' 1 2 3
 }
 
+# refuse_take_over checks that take-over stops nothing while another member hangs.
+refuse_take_over() {
+  logged on 3 pkill -STOP -f '^etcd '
+  expect_refusal take-over 'would lose the quorum'
+  logged on 3 pkill -CONT -f '^etcd '
+  local n
+  for n in 1 2 3; do wait_for 60 "kube-apiserver on node$n" api $n /readyz; done
+}
+
 migrate() {
   expect_refusal replicate 'run the step start'
+  expect_refused_manifests start 'cp kube-apiserver.yaml{,.bak}' kube-apiserver.yaml.bak
   migration_step '1. Start MetaStore' 1 1 2 3 # each step can be repeated
   expect_refusal move-apiserver 'run the step replicate'
   migration_step '2. Replicate etcd' 1 1
   expect_refusal promote 'run the step move-apiserver'
-  migration_step '3. Move the API servers' 1 2 3
+  migration_step '3. Move the API servers' 1 2
+  expect_refusal promote 'node3 still uses etcd'
+  migration_step '3. Move the API servers' 3
   expect_refusal stop-etcd 'run the step promote'
   expect_refusal remove-replica 'run the step return-apiserver'
   migration_step '4. Promote MetaStore' 1 1
   # Going back would now delete the only current data.
   expect_refusal return-apiserver 'etcd is not healthy'
+  logged ctl 1 alarm disarm
+  expect_refusal return-apiserver 'etcd is stale'
   expect_refusal take-over 'run the step stop-etcd'
   migration_step '5. Stop etcd' 1 1 2 3
+  stop_writer
+  refuse_take_over
+  start_writer
   migration_step "6. Take over etcd's place" 1 1
   expect_refusal record-image 'run the step take-over on every node'
   expect_refusal remove-replica 'past the step stop-etcd'
   migration_step "6. Take over etcd's place" 2 3
   migration_step '7. Record the image' 1
+}
+
+# go_back restores a snapshot of MetaStore into etcd.
+go_back() {
+  say 'go back to etcd'
+  local n
+  run_block 1 'Back up and restore' 1
+  for n in 2 3; do cp "$STATE/node1/backup.db" "$STATE/node$n"; done
+  for n in 1 2 3; do run_block $n 'Back up and restore' 2; done
+  for n in 1 2 3; do run_block $n 'Go back after the promotion' 1; done
+  for n in 1 2 3; do run_block $n 'Back up and restore' 3; done
 }
 
 lifecycle() {
@@ -176,6 +214,7 @@ lifecycle() {
 conversion() {
   create metastore.test "$UPSTREAM_TAG"
   verify "metastore.test/etcd:$UPSTREAM_TAG" 1
+  expect_refused_manifests convert 'sed -i s/--snapshot-count=.*/--enable-v2/ etcd.yaml' '--enable-v2 has been removed'
   say 'change the image'
   run_block 1 'Migrate a single node' 1
   wait_for 120 'the new image' runs_image 1 "$ETCD_IMAGE"
@@ -203,6 +242,8 @@ migration() {
   verify "$ETCD_IMAGE" 1 2 3
   upgrade
   verify "$REGISTRY/etcd:$NEXT_TAG" 1 2 3
+  go_back
+  verify "metastore.test/etcd:$UPSTREAM_TAG" 1 2 3
 }
 
 # finish stops the nodes. After a failure, it first saves their logs.
