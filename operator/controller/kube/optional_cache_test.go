@@ -2,6 +2,7 @@ package kube
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,16 +12,29 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/util/workqueue"
+	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache/informertest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
+// lateKindInformers knows no kind until installed is set.
+type lateKindInformers struct {
+	informertest.FakeInformers
+	installed atomic.Bool
+}
+
+func (c *lateKindInformers) GetInformer(ctx context.Context, o client.Object, options ...cache.InformerGetOption) (cache.Informer, error) {
+	if !c.installed.Load() {
+		return nil, &meta.NoKindMatchError{GroupKind: schema.GroupKind{Kind: "Pod"}}
+	}
+	return c.FakeInformers.GetInformer(ctx, o, options...)
+}
+
 func TestOptionalCacheWaitsForCRD(t *testing.T) {
 	wakes := func(_ context.Context, o client.Object) []reconcile.Request {
 		return []reconcile.Request{{NamespacedName: client.ObjectKeyFromObject(o)}}
 	}
-	missing := &meta.NoKindMatchError{GroupKind: schema.GroupKind{Kind: "Pod"}}
 	for name, comes := range map[string]bool{"the kind comes after the operator": true, "the operator stops before": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -28,7 +42,7 @@ func TestOptionalCacheWaitsForCRD(t *testing.T) {
 				defer stop()
 				queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
 				defer queue.ShutDown()
-				known := &informertest.FakeInformers{Error: missing}
+				known := &lateKindInformers{}
 				late := &OptionalKindCache{cache: known}
 				if err := late.EventSource(&corev1.Pod{}, wakes).Start(ctx, queue); err != nil {
 					t.Fatalf("without the kind, the controller does not start: %v", err)
@@ -37,9 +51,7 @@ func TestOptionalCacheWaitsForCRD(t *testing.T) {
 				if !comes {
 					return // synctest fails the test if a goroutine is still running
 				}
-				synctest.Wait()
-				known.Error = nil
-				synctest.Wait()
+				known.installed.Store(true)
 				time.Sleep(2 * crdPollInterval)
 				synctest.Wait()
 				informer, err := known.FakeInformerFor(ctx, &corev1.Pod{})
