@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -14,7 +15,6 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/backup/destination"
-	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
@@ -109,7 +109,7 @@ func TestHistoryReadsEtcdAndItsBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	logger, _ := logging.NewStderrLogger("error")
+	logger := slog.New(slog.DiscardHandler)
 	o := backup.TakeOptions{BackupName: "b", Destination: destination.Location{URL: t.TempDir()}, ScratchDir: t.TempDir(), Logger: logger}
 	o.Connection.Endpoints = []string{"http://" + address}
 	o.Codec.Compression = backup.CompressionNone

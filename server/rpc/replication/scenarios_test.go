@@ -68,15 +68,14 @@ func TestDetachCompletesWhileTenantsAreDeleted(t *testing.T) {
 	for i := range count {
 		w.primary.create(fmt.Sprint("extra-", i))
 	}
-	eventually(t, func() error {
-		status := w.standby.status()
-		for i := range count {
-			if r := status[fmt.Sprint("extra-", i)]; r.GetPhase() != metastorepb.ReplicaPhase_REPLICA_FOLLOWING {
+	for i := range count { // one deadline for each tenant, because the standby copies them one after another
+		eventually(t, func() error {
+			if r := w.standby.status()[fmt.Sprint("extra-", i)]; r.GetPhase() != metastorepb.ReplicaPhase_REPLICA_FOLLOWING {
 				return fmt.Errorf("the standby does not follow tenant %d: %v", i, r)
 			}
-		}
-		return nil
-	})
+			return nil
+		})
+	}
 	w.primary.relay.cut()
 	var deleting sync.WaitGroup
 	defer deleting.Wait()
