@@ -55,8 +55,8 @@ func (s *session) recordDivergence(ctx context.Context, k keyspace, evidence err
 	}
 }
 
-// errSourceReplaced ends a session whose source has replaced its data on the same connection, by becoming a replica. The
-// next session verifies the history.
+// errSourceReplaced ends a session whose source has replaced its data on the same connection, by becoming a replica or
+// through a restore. The next session verifies the history.
 var errSourceReplaced = errors.New("the source has replaced its data")
 
 // snapshotCheck returns a divergence unless a snapshot may replace the replica's data.
@@ -175,6 +175,13 @@ func (s *session) verifyHistory(
 	}
 	s.log.Warn("the replica cannot continue from its revision, and needs a new snapshot", "revision", p.rev)
 	return false, check, nil
+}
+
+// wasSourceRestoredSince reports whether the source's keyspace has a newer ID than in info. The history may then
+// have been compared with data from a restore that info does not explain, which proves no divergence.
+func (s *session) wasSourceRestoredSince(ctx context.Context, r *state.Replication, info *metastorepb.FenceUpdateResponse) bool {
+	now, err := removeOwnFences(ctx, s.src, r)
+	return err == nil && now.Incarnation == info.Incarnation && now.KeyspaceId > info.KeyspaceId
 }
 
 // compareLastRevisions replays the replica's last revisions from the source. Both sides have those after compactRev.

@@ -1,10 +1,14 @@
 package replication_test
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
@@ -58,6 +62,53 @@ func TestStandbyFollowsRestoreOfBumpedSnapshot(t *testing.T) {
 	w.primary.restoreTenant(bumped, tenant)
 	w.primary.restoreTenant(bumped, tenant) // the second restore must keep the record of the first
 	w.write(w.primary, tenant)
+	w.settle()
+}
+
+// messageHook is a log handler that calls a function with each message of a member.
+type messageHook func(message string)
+
+func (messageHook) Enabled(context.Context, slog.Level) bool { return true }
+
+func (h messageHook) WithAttrs([]slog.Attr) slog.Handler { return h }
+
+func (h messageHook) WithGroup(string) slog.Handler { return h }
+
+func (h messageHook) Handle(_ context.Context, r slog.Record) error {
+	h(r.Message)
+	return nil
+}
+
+// The tenant is restored after the standby has decided to compare its keys with a snapshot, and before it has one.
+func TestStandbyFollowsRestoreDuringResync(t *testing.T) {
+	t.Parallel()
+	var armed atomic.Bool
+	resyncing := make(chan struct{})
+	restored, resume := context.WithCancel(t.Context())
+	defer resume()
+	pauseResync := messageHook(func(message string) {
+		if strings.HasSuffix(message, "needs a new snapshot") && armed.Swap(false) {
+			close(resyncing)
+			<-restored.Done()
+		}
+	})
+	w := newWorld(t, 1, t.Logf, slog.New(pauseResync))
+	tenant := w.primary.tenants()[0]
+	w.write(w.primary, tenant)
+	w.settle()
+	w.primary.relay.cut()
+	w.write(w.primary, tenant)
+	w.writeAndCompact()
+	armed.Store(true)
+	w.heal()
+	select {
+	case <-resyncing:
+	case <-time.After(patience):
+		t.Fatal("the standby does not ask for a snapshot")
+	}
+	w.abandon(tenant)
+	w.primary.restoreTenant(w.backup, tenant)
+	resume()
 	w.settle()
 }
 

@@ -183,6 +183,9 @@ func (s *session) run(ctx context.Context) error {
 		}
 		s.sourcePromotedWith = info.PromotedWith
 		if err := s.loadIfNeeded(ctx, &claimed, info); err != nil {
+			if errors.As(err, new(divergence)) && s.wasSourceRestoredSince(ctx, &claimed, info) {
+				return errSourceReplaced
+			}
 			return err
 		}
 		// Compact first, because that may free the space that the next events need.
