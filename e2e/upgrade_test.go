@@ -10,6 +10,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/server/store/state"
 )
 
 // The operator and the members are upgraded separately, and the operator may be rolled back, so each operator
@@ -88,10 +89,14 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 	}, NodeTimeout(3*readyTimeout))
 
 	It("upgrades the members, and the old operator works with new ones", func(ctx context.Context) {
+		reason := "RollbackPossible"
+		if c.awaitReady(ctx).Status.FeatureLevel == int32(state.MaxSupportedFeatureLevel) {
+			reason = "Finished" // the released version has the newest feature level, so there is nothing to finish
+		}
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = env.serverImage })
 		c.awaitReady(ctx)
 		k.expectNoFailure("an upgrade of the members")
-		c.awaitReason(ctx, v1alpha1.ConditionUpgradeFinished, "RollbackPossible")
+		c.awaitReason(ctx, v1alpha1.ConditionUpgradeFinished, reason)
 		switchOperator(ctx, released, 2)
 		rollingRestart(ctx, 30000)
 		k.expectNoFailure("a change of settings by the old operator")
