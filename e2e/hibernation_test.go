@@ -41,8 +41,8 @@ func (c *cluster) expectHibernateAndResume(ctx context.Context, replicas int) {
 	c.expectSameData(ctx, replicas)
 }
 
-// awaitReason waits until a condition has the given reason for the latest generation.
-func (c *cluster) awaitReason(ctx context.Context, condition, reason string) {
+// awaitReason waits until a condition has one of the given reasons for the latest generation, and returns it.
+func (c *cluster) awaitReason(ctx context.Context, condition string, reasons ...string) (reason string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
 		object, err := c.get(ctx)
@@ -50,8 +50,10 @@ func (c *cluster) awaitReason(ctx context.Context, condition, reason string) {
 		cond := meta.FindStatusCondition(object.Status.Conditions, condition)
 		g.Expect(cond).NotTo(BeNil())
 		g.Expect(cond.ObservedGeneration).To(Equal(object.Generation))
-		g.Expect(cond.Reason).To(Equal(reason), "%+v", cond)
+		g.Expect(cond.Reason).To(BeElementOf(reasons), "%+v", cond)
+		reason = cond.Reason
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
+	return reason
 }
 
 // remove deletes the cluster and waits until only its volumes remain.

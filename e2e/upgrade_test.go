@@ -10,7 +10,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/server/store/state"
 )
 
 // The operator and the members are upgraded separately, and the operator may be rolled back, so each operator
@@ -22,6 +21,8 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 		c                 *cluster
 		k                 *availabilityChecker
 		released, current helmRelease
+		releasedLevel     int32
+		rollbackPossible  bool
 	)
 
 	BeforeAll(func(ctx context.Context) {
@@ -89,14 +90,11 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 	}, NodeTimeout(3*readyTimeout))
 
 	It("upgrades the members, and the old operator works with new ones", func(ctx context.Context) {
-		reason := "RollbackPossible"
-		if c.awaitReady(ctx).Status.FeatureLevel == int32(state.MaxSupportedFeatureLevel) {
-			reason = "Finished" // the released version has the newest feature level, so there is nothing to finish
-		}
+		releasedLevel = c.awaitReady(ctx).Status.FeatureLevel
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = env.serverImage })
 		c.awaitReady(ctx)
 		k.expectNoFailure("an upgrade of the members")
-		c.awaitReason(ctx, v1alpha1.ConditionUpgradeFinished, reason)
+		rollbackPossible = c.awaitReason(ctx, v1alpha1.ConditionUpgradeFinished, "RollbackPossible", "Finished") == "RollbackPossible"
 		switchOperator(ctx, released, 2)
 		rollingRestart(ctx, 30000)
 		k.expectNoFailure("a change of settings by the old operator")
@@ -112,5 +110,9 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 			object.Spec.Update = &v1alpha1.UpdateSpec{FinishUpgrade: version}
 		})
 		c.awaitReason(ctx, v1alpha1.ConditionUpgradeFinished, "Finished")
+		// There is nothing to finish if the released version has the newest feature level.
+		level := c.awaitReady(ctx).Status.FeatureLevel
+		Expect(rollbackPossible).To(Equal(level > releasedLevel),
+			"the reason RollbackPossible before the approval of an upgrade from level %d to %d", releasedLevel, level)
 	}, NodeTimeout(2*readyTimeout))
 })
