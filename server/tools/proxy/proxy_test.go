@@ -89,3 +89,35 @@ func TestRunStopsOnCancel(t *testing.T) {
 		})
 	}
 }
+
+// This test is for the race detector.
+func TestNamespacedClientClosesWhileItCreatesWatches(t *testing.T) {
+	endpoint := startMember(t)
+	for range 20 {
+		c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := (&GRPCProxy{KeyNamespace: "ns/"}).wrapClient(t.Context(), zap.NewNop(), c); err != nil {
+			t.Fatal(err)
+		}
+		first := c.Watch(c.Ctx(), "k", clientv3.WithCreatedNotify())
+		if r := <-first; !r.Created {
+			t.Fatalf("the watch was not created: %v", r.Err())
+		}
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			for range first {
+			}
+			for range c.Watch(c.Ctx(), "k") {
+			}
+		}()
+		_ = c.Close() // Close reports the cancellation of its own context.
+		select {
+		case <-stopped:
+		case <-time.After(time.Minute):
+			t.Fatal("a watch outlived its client")
+		}
+	}
+}

@@ -73,7 +73,7 @@ func (p *GRPCProxy) wrapClient(ctx context.Context, lg *zap.Logger, c *clientv3.
 	}
 	if p.KeyNamespace != "" {
 		c.KV = namespace.NewKV(c.KV, p.KeyNamespace)
-		c.Watcher = namespace.NewWatcher(c.Watcher, p.KeyNamespace)
+		c.Watcher = namespacedWatcher{Watcher: namespace.NewWatcher(c.Watcher, p.KeyNamespace), base: c.Watcher}
 		c.Lease = namespace.NewLease(c.Lease, p.KeyNamespace)
 	}
 	if p.LeasingPrefix != "" {
@@ -85,6 +85,15 @@ func (p *GRPCProxy) wrapClient(ctx context.Context, lg *zap.Logger, c *clientv3.
 	}
 	return nil
 }
+
+// namespacedWatcher may be closed while a watch is being created, which etcd's proxies do whenever they lose
+// the leader. The Close of etcd's namespace package would race with that on a WaitGroup, and could panic.
+type namespacedWatcher struct {
+	clientv3.Watcher
+	base clientv3.Watcher
+}
+
+func (w namespacedWatcher) Close() error { return w.base.Close() }
 
 func (p *GRPCProxy) serverOptions(lg *zap.Logger, metrics *grpcprom.ServerMetrics) []grpc.ServerOption {
 	unary := []grpc.UnaryServerInterceptor{metrics.UnaryServerInterceptor()}
