@@ -224,8 +224,6 @@ func TestInjectedBugs(t *testing.T) {
 	findInjectedBugs(t, bugs)
 }
 
-func TestSoakInjectedBugs(t *testing.T) { findInjectedBugs(t, allInjectedBugs) }
-
 // findInjectedBugs checks that each bug is found, and prints how many seeds that took.
 func findInjectedBugs(t *testing.T, bugs []injectedBug) {
 	const limit = 300

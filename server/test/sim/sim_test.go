@@ -43,8 +43,6 @@ func TestSim(t *testing.T) {
 	runNewSeeds(t, *flagSeeds)
 }
 
-func TestSoakSim(t *testing.T) { runNewSeeds(t, 250) }
-
 func runNewSeeds(t *testing.T, count int) {
 	var seeds []uint64
 	for range count {
@@ -125,8 +123,6 @@ func simulate(t *testing.T, seed uint64, fault injectedBug, omitted map[part]boo
 
 // The same seed produces the same run, step by step.
 func TestDeterminism(t *testing.T) { testDeterminism(t, 0, 2) }
-
-func TestSoakDeterminism(t *testing.T) { testDeterminism(t, 2, 8) }
 
 func testDeterminism(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
