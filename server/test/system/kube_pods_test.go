@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,11 +83,6 @@ func TestKubeAPIServerStartsOnManyPods(t *testing.T) {
 	if peak > 1<<30 && !builtWithRaceDetector() {
 		t.Error("the member exceeded 1 GiB")
 	}
-}
-
-func builtWithRaceDetector() bool {
-	info, ok := debug.ReadBuildInfo()
-	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 func hasServedRangeStream(t *testing.T, m *member.Member) bool {
