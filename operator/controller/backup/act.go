@@ -72,9 +72,6 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 		pvc := resources.NewDestinationPVC(b.Namespace, b.Spec.Destination.PVC)
 		return staleIfAlreadyExists(kube.CreateForBackup(ctx, r.Client, r.APIReader, pvc, &b.Spec))
 	case backup.StartBackupJob, backup.StartVerifyJob:
-		if err := r.checkCachedBackupIsCurrent(ctx, b); err != nil {
-			return err
-		}
 		remainingSeconds := int64(o.plannerState.CreatedAt.Add(o.plannerState.ActiveDeadline).Sub(o.plannerState.Now) / time.Second)
 		job := r.newBackupJob(o, max(1, remainingSeconds))
 		if err := r.createJob(ctx, b, job); err != nil {
@@ -110,8 +107,8 @@ func (r *Reconciler) newBackupJob(o *observedBackup, deadlineSeconds int64) *bat
 }
 
 // checkCachedBackupIsCurrent returns kube.ErrStaleObservation if the cached MetaStoreBackup differs from the one in the
-// API server. Right after the operator becomes leader, its cache may show a finished backup as unfinished
-// although the Job is already deleted, and the backup would then run again.
+// API server. The cache may still show a backup as unfinished, or as being deleted, after its Job has succeeded
+// and is gone. The Job would then run again.
 func (r *Reconciler) checkCachedBackupIsCurrent(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
 	latest, err := kube.GetOrNil(ctx, r.APIReader, b, b.Name, &v1alpha1.MetaStoreBackup{})
 	if err != nil {
@@ -136,6 +133,9 @@ func maxAppliedIndex(c *v1alpha1.MetaStoreCluster) (index int64) {
 }
 
 func (r *Reconciler) createJob(ctx context.Context, b *v1alpha1.MetaStoreBackup, job *batchv1.Job) error {
+	if err := r.checkCachedBackupIsCurrent(ctx, b); err != nil {
+		return err
+	}
 	if err := kube.InheritFromBackupSource(ctx, r.APIReader, job, &b.Spec); err != nil {
 		return err
 	}

@@ -298,6 +298,37 @@ var _ = Describe("A backup whose operator crashes after each write", func() {
 	})
 })
 
+var _ = Describe("A backup that is gone", func() {
+	It("gets no second deletion Job from an operator with a stale cache", func(ctx SpecContext) {
+		f := newBackupFixture(ctx)
+		f.createAvailableCluster()
+		f.addCompleteBackup()
+		f.store.setHooks(nil, func(verb string) bool { return verb == "delete" })
+		f.start()
+		b := f.createBackup("a", withArtifactDeletion)
+		f.awaitOutcome("a", backup.OutcomeComplete)
+		Expect(kube.Delete(ctx, b)).To(Succeed())
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(ConsistOf("a-delete"))
+		stale := f.getBackup("a")
+		f.store.setHooks(nil, func(string) bool { return false })
+		f.awaitBackupGone("a")
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
+		recorder := newCallRecorder(interceptor.NewClient(kube, interceptor.Funcs{
+			Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, options ...client.GetOption) error {
+				if b, ok := o.(*v1alpha1.MetaStoreBackup); ok {
+					stale.DeepCopyInto(b)
+					return nil
+				}
+				return c.Get(ctx, key, o, options...)
+			},
+		}), f.fake)
+		r, _ := f.reconcilers(recorder, kube)
+		_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(b)})
+		Expect(recorder.calls()).NotTo(ContainElement("create a-delete"))
+		Expect(err).NotTo(HaveOccurred())
+	})
+})
+
 var _ = Describe("A backup that is complete", func() {
 	It("is not taken again by an operator with a stale cache", func(ctx SpecContext) {
 		f := newBackupFixture(ctx)
