@@ -9,6 +9,7 @@ import (
 
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
+	"k8s.io/apimachinery/pkg/util/diff"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
@@ -71,11 +72,12 @@ func (f *fixture) expectNothingWritten() {
 	GinkgoHelper()
 	recorder := newCallRecorder(kube, f.fake)
 	r := f.reconciler(recorder, kube, recorder.access())
+	before := f.cluster().Status
 	for range 2 {
 		_, err := r.Reconcile(f.ctx, request(f))
 		Expect(err).NotTo(HaveOccurred())
 	}
-	Expect(recorder.calls()).To(BeEmpty())
+	Expect(recorder.calls()).To(BeEmpty(), func() string { return "the status changed:\n" + diff.Diff(before, f.cluster().Status) })
 }
 
 // expectOnlyStatusWritten allows one status update and no further writes. A stopped operator may not have
