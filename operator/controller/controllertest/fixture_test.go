@@ -169,6 +169,13 @@ func (f *fixture) notConvergedReason(c *v1alpha1.MetaStoreCluster) string {
 	case len(view.Members) != n:
 		return fmt.Sprintf("%d members in the member list", len(view.Members))
 	}
+	// The operator patches the fields that differ from its cache. If the leader has changed and changed back
+	// while the cache was behind, status.leader is corrected by the next reconcile.
+	for _, m := range c.Status.Members {
+		if m.Role == v1alpha1.RoleLeader && m.Name != c.Status.Leader {
+			return fmt.Sprintf("status.leader is %q, but member %s is the leader", c.Status.Leader, m.Name)
+		}
+	}
 	if pvcs, pods := f.pvcs(), f.pods(); len(pvcs) != n || len(pods) != n {
 		return fmt.Sprintf("PVCs %v, pods %v", slices.Sorted(maps.Keys(pvcs)), slices.Sorted(maps.Keys(pods)))
 	}
