@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -193,5 +194,17 @@ func TestFastSubset(t *testing.T) {
 				t.Errorf("suite %s: %d tests, %v", s.name, s.testCount, err)
 			}
 		}
+	}
+}
+
+func TestSplitSerial(t *testing.T) {
+	names := []string{"TestA", "TestB", "TestBC"}
+	parallel, serial, err := suite{serial: "TestB"}.splitSerial(names)
+	if err != nil || !slices.Equal(parallel, []string{"TestA", "TestBC"}) || !slices.Equal(serial, []string{"TestB"}) {
+		t.Errorf("parallel %v, serial %v, error %v", parallel, serial, err)
+	}
+	parallel, serial, err = suite{}.splitSerial(names)
+	if err != nil || !slices.Equal(parallel, names) || len(serial) > 0 {
+		t.Errorf("without a pattern: parallel %v, serial %v, error %v", parallel, serial, err)
 	}
 }

@@ -122,19 +122,31 @@ func (e *environment) newRunner(s suite, skip string) (*runner, error) {
 	return r, errors.Join(os.RemoveAll(r.logDir), os.MkdirAll(r.logDir, 0o755))
 }
 
-// runTests runs tests in parallel, and calls report as each one finishes. A returned error is an
-// infrastructure error, not a test failure, and aborts the run.
+// runTests runs tests, and calls report as each one finishes. A returned error is an infrastructure error,
+// not a test failure, and aborts the run.
 func (e *environment) runTests(ctx context.Context, s suite, names []string, skip string, report func(result)) error {
 	r, err := e.newRunner(s, skip)
 	if err != nil {
 		return err
 	}
+	parallel, serial, err := s.splitSerial(names)
+	if err != nil {
+		return err
+	}
+	if err := r.runAll(ctx, parallel, e.settings.parallel, report); err != nil {
+		return err
+	}
+	return r.runAll(ctx, serial, 1, report)
+}
+
+// runAll runs the named tests, at most concurrency at a time.
+func (r *runner) runAll(ctx context.Context, names []string, concurrency int, report func(result)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	next := make(chan string)
 	done := make(chan result)
 	var workers sync.WaitGroup
-	for range e.settings.parallel {
+	for range concurrency {
 		workers.Go(func() {
 			for name := range next {
 				res, err := r.run(ctx, name)

@@ -35,6 +35,9 @@ type suite struct {
 	fast, slow string
 	// fastInKeyspace matches the tests that run with both -fast and -keyspace.
 	fastInKeyspace string
+	// serial matches the tests that run alone, after the others. They are CPU-bound and have time limits, which
+	// they miss when they share the CPUs.
+	serial string
 }
 
 var suites = []suite{
@@ -56,6 +59,8 @@ var suites = []suite{
 		slow: `TestClusterVersion|TestCtlV3(Serializable|Linearizable)Read|TestCtlV3Lease.*TimeTo.*`,
 
 		fastInKeyspace: `TestCtlV3(Elect|Snapshot|WatchNoTLS)|TestCurlV3(LockOperations|MaintenanceHashKV)`,
+
+		serial: `TestCtlV3AuthFromKeyPerm|TestWatchDelayFor.*`,
 	},
 	{
 		name: "etcd3", module: apiserver, dir: "pkg/storage/etcd3", testCount: 70, timeout: 10 * time.Minute,
@@ -92,6 +97,22 @@ var groups = map[string]string{
 // compileAnchored compiles a regular expression that must match the entire name.
 func compileAnchored(pattern string) (*regexp.Regexp, error) {
 	return regexp.Compile(`^(` + pattern + `)$`)
+}
+
+// splitSerial separates the tests that may run in parallel from those that must run alone.
+func (s suite) splitSerial(names []string) (parallel, serial []string, err error) {
+	re, err := compileAnchored(s.serial)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, name := range names {
+		if re.MatchString(name) {
+			serial = append(serial, name)
+		} else {
+			parallel = append(parallel, name)
+		}
+	}
+	return parallel, serial, nil
 }
 
 // fastFilter returns a function that reports whether a test runs in -fast mode.
