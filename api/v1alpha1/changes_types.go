@@ -38,7 +38,8 @@ type ChangesStatus struct {
 	// azblob:// or gs://.
 	Location string `json:"location"`
 
-	// From is the start of the recovery window. It is unset while the archive is empty.
+	// From is the start of the recovery window. It is rounded up to a second, and unset until the archive
+	// reaches that time.
 	//
 	// +optional
 	From *metav1.Time `json:"from,omitempty"`

@@ -984,8 +984,9 @@ spec:
                       schedule's UID.
                     type: string
                   from:
-                    description: From is the start of the recovery window. It is unset
-                      while the archive is empty.
+                    description: |-
+                      From is the start of the recovery window. It is rounded up to a second, and unset until the archive
+                      reaches that time.
                     format: date-time
                     type: string
                   gapBackup:
