@@ -248,8 +248,16 @@ func (b *member) raiseLevel(ctx context.Context, to state.FeatureLevel) error {
 	return errors.Join(r.Err, err)
 }
 
-func (b *member) RenewLease(_ context.Context, id lease.ID) (int64, error) {
-	return b.m.Leases().Renew(id, time.Now())
+// RenewLease revokes an expired lease and reports it as not found, as a leader does.
+func (b *member) RenewLease(ctx context.Context, id lease.ID) (int64, error) {
+	ttl, err := b.m.Leases().Renew(id, time.Now())
+	if !errors.Is(err, lease.ErrExpired) {
+		return ttl, err
+	}
+	if _, _, err := b.Propose(ctx, state.NewLeaseExpireCommand(b.Status().Term, []lease.ID{id})); err != nil {
+		return 0, err
+	}
+	return 0, lease.ErrNotFound
 }
 
 func (b *member) TryRenewLease(id lease.ID) (int64, bool) {
