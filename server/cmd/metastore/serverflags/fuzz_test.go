@@ -28,6 +28,12 @@ func parseFlags(args ...string) (config.Config, *pflag.FlagSet, error) {
 	return c, fs, err
 }
 
+// setsLogOutputs reports whether a fuzzed input may name a log file. Parsing such an input would create or
+// append to a file at an arbitrary path.
+func setsLogOutputs(input string) bool {
+	return strings.Contains(input, "log-output")
+}
+
 // FuzzFlags parses arbitrary arguments, one per line. They must either fail with an error message or produce
 // a valid configuration, and an equivalent config file must produce the same configuration. Empty values are
 // skipped, because a config file cannot set them.
@@ -40,7 +46,7 @@ func FuzzFlags(f *testing.F) {
 	f.Add("--client-cert-auth=maybe\n--rocksdb-compression=\n--\nx")
 	f.Add("--initial-cluster=a=http://%zz:1,b\n--max-concurrent-streams=-1\n--logger=zap")
 	f.Fuzz(func(t *testing.T, text string) {
-		if strings.Contains(text, "config-file") {
+		if strings.Contains(text, "config-file") || setsLogOutputs(text) {
 			return
 		}
 		c, fs, err := parseFlags(strings.Split(text, "\n")...)
@@ -111,11 +117,14 @@ func FuzzConfigFile(f *testing.F) {
 	f.Add([]byte("auto-compaction-retention: 1h\nheartbeat-interval: 1.5\n"))
 	f.Add([]byte("name: &a [*a]\n"))
 	f.Add([]byte("config-file: x\n"))
-	f.Add([]byte("name: [1, {b: c}]\nlog-outputs: [stderr]\n"))
+	f.Add([]byte("name: [1, {b: c}]\ncipher-suites: [TLS_AES_128_GCM_SHA256]\n"))
 	f.Add([]byte("- a\n"))
 	f.Add([]byte("\x00"))
 	file := filepath.Join(f.TempDir(), "c.yaml")
 	f.Fuzz(func(t *testing.T, content []byte) {
+		if setsLogOutputs(string(content)) {
+			return
+		}
 		if err := os.WriteFile(file, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
