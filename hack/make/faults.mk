@@ -32,10 +32,11 @@ SEED ?= 0
 
 .PHONY: fuzz
 fuzz: require-go ## fuzz each decoder for FUZZ_SECONDS; FUZZ= selects targets by name or directory
-	@GO_TAGS=$(GO_TAGS) hack/test/fuzz.sh $(FUZZ_SECONDS) '$(FUZZ)'
+	@GO_TAGS=$(GO_TAGS) hack/test/fuzz.sh $(FUZZ_SECONDS)s '$(FUZZ)'
 FUZZ_SECONDS ?= 60
 FUZZ         ?= .
 
+# The limit is a number of inputs, because a short duration would expire while a target starts its servers.
 .PHONY: fuzz-short
 fuzz-short: require-go ## fuzz each decoder briefly, without coverage guidance
-	@GO_TAGS=$(GO_TAGS) FUZZ_BLIND=1 $(STAGE) 'fuzz: every decoder, briefly' hack/test/fuzz.sh 0.3
+	@GO_TAGS=$(GO_TAGS) FUZZ_BLIND=1 $(STAGE) 'fuzz: every decoder, briefly' hack/test/fuzz.sh 5000x

@@ -1,13 +1,14 @@
 #!/bin/bash
-# fuzz.sh SECONDS [PATTERN] sequentially fuzzes each target whose name or package matches PATTERN,
-# and prints how long each ran. The corpus is cached, so that the next run continues from it.
+# fuzz.sh FUZZTIME [PATTERN] sequentially fuzzes each target whose name or package matches PATTERN,
+# and prints how long each ran. FUZZTIME is a duration or a number of inputs, such as 60s or 5000x.
+# The corpus is cached, so that the next run continues from it.
 # Failing inputs are written to the package's testdata/fuzz, where `go test` runs them from then on.
 # FUZZ_BLIND=1 builds without coverage instrumentation, which takes a tenth of the time and suits
-# runs of a second or less.
+# short runs.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 
-seconds=$1
+fuzztime=$1
 pattern=${2:-.}
 corpus=$METASTORE_CACHE/fuzz
 bin=$(mktemp -d)
@@ -25,7 +26,7 @@ for dir in $(grep -rlE '^func Fuzz' --include='*_test.go' server | xargs -n1 dir
   go test -c ${instrument[@]+"${instrument[@]}"} -tags "$GO_TAGS" -o "$test" "./$dir" || exit 1
   for name in $matching; do
     start_ns=$(date +%s%N)
-    out=$(cd "$dir" && "$test" -test.run='^$' -test.fuzz="^$name\$" -test.fuzztime="${seconds}s" -test.fuzzminimizetime=100x -test.fuzzcachedir="$corpus/$dir" -test.parallel="${FUZZ_PARALLEL:-1}" 2>&1)
+    out=$(cd "$dir" && "$test" -test.run='^$' -test.fuzz="^$name\$" -test.fuzztime="$fuzztime" -test.fuzzminimizetime=100x -test.fuzzcachedir="$corpus/$dir" -test.parallel="${FUZZ_PARALLEL:-1}" 2>&1)
     status=$?
     elapsed_ms=$((($(date +%s%N) - start_ns) / 1000000))
     total_ms=$((total_ms + elapsed_ms)) targets=$((targets + 1))
@@ -37,6 +38,8 @@ for dir in $(grep -rlE '^func Fuzz' --include='*_test.go' server | xargs -n1 dir
     if [ $status != 0 ] && { grep -q 'Failing input' <<<"$out" || ! grep -q '^ *context deadline exceeded$' <<<"$out"; }; then
       failed+=("$dir $name")
       echo "$out" | tail -n 40
+    elif [ "${execs:-execs: 0}" = 'execs: 0' ]; then
+      failed+=("$dir $name: ran no input in $fuzztime")
     fi
   done
 done
