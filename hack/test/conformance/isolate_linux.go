@@ -18,14 +18,14 @@ import (
 const initSubcommand = "inside-namespaces"
 
 // isolatedCommand returns a command that re-executes this binary as PID 1 of new namespaces. The child
-// bind-mounts privateDir on mountPoint and runs argv in dir. All processes in the namespaces are killed when
-// ctx is done or this process exits.
-func isolatedCommand(ctx context.Context, privateDir, mountPoint, dir string, argv []string) *exec.Cmd {
+// bind-mounts privateDir on mountPoint, mounts a tmpfs on tmpfsDir unless that is empty, and runs argv in dir.
+// All processes in the namespaces are killed when ctx is done or this process exits.
+func isolatedCommand(ctx context.Context, privateDir, mountPoint, tmpfsDir, dir string, argv []string) *exec.Cmd {
 	self, err := os.Executable()
 	if err != nil {
 		self = os.Args[0]
 	}
-	cmd := exec.CommandContext(ctx, self, append([]string{initSubcommand, privateDir, mountPoint, dir}, argv...)...)
+	cmd := exec.CommandContext(ctx, self, append([]string{initSubcommand, privateDir, mountPoint, tmpfsDir, dir}, argv...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWNS,
 		Pdeathsig:  syscall.SIGKILL,
@@ -40,12 +40,12 @@ func isolatedCommand(ctx context.Context, privateDir, mountPoint, dir string, ar
 
 // runInit is the main function of PID 1 in the namespaces. It returns the command's exit code.
 func runInit(args []string) int {
-	if len(args) < 4 {
+	if len(args) < 5 {
 		fmt.Fprintln(os.Stderr, "conformance: too few arguments for "+initSubcommand)
 		return 2
 	}
-	privateDir, mountPoint, dir, argv := args[0], args[1], args[2], args[3:]
-	if err := setUpNamespaces(privateDir, mountPoint); err != nil {
+	privateDir, mountPoint, tmpfsDir, dir, argv := args[0], args[1], args[2], args[3], args[4:]
+	if err := setUpNamespaces(privateDir, mountPoint, tmpfsDir); err != nil {
 		fmt.Fprintln(os.Stderr, "conformance: set up namespaces:", err)
 		return 2
 	}
@@ -58,7 +58,7 @@ func runInit(args []string) int {
 }
 
 // setUpNamespaces creates the mounts that a test needs, and brings up the loopback device.
-func setUpNamespaces(privateDir, mountPoint string) error {
+func setUpNamespaces(privateDir, mountPoint, tmpfsDir string) error {
 	if err := unix.Mount("none", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
@@ -67,6 +67,11 @@ func setUpNamespaces(privateDir, mountPoint string) error {
 	}
 	if err := unix.Mount(privateDir, mountPoint, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 		return fmt.Errorf("mount %s as %s: %w", privateDir, mountPoint, err)
+	}
+	if tmpfsDir != "" {
+		if err := unix.Mount("tmpfs", tmpfsDir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755"); err != nil {
+			return fmt.Errorf("mount a tmpfs on %s: %w", tmpfsDir, err)
+		}
 	}
 	if hosts := filepath.Join(privateDir, hostsName); isFile(hosts) {
 		if err := unix.Mount(hosts, "/etc/hosts", "", unix.MS_BIND, ""); err != nil {

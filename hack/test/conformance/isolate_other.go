@@ -17,7 +17,7 @@ const (
 
 var errNeedsLinux = errors.New("the conformance suites require Linux namespaces")
 
-func isolatedCommand(ctx context.Context, _, _, _ string, argv []string) *exec.Cmd {
+func isolatedCommand(ctx context.Context, _, _, _, _ string, argv []string) *exec.Cmd {
 	return exec.CommandContext(ctx, argv[0], argv[1:]...)
 }
 

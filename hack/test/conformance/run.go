@@ -91,8 +91,13 @@ func (r *runner) runOnce(ctx context.Context, name, logName string) (err error) 
 	ctx, cancel := context.WithTimeout(ctx, r.suite.timeout+timeoutGrace)
 	defer cancel()
 	argv := append([]string{r.binary, "-test.v", "-test.run=^" + name + "$", "-test.timeout=" + r.suite.timeout.String()}, r.flags...)
-	cmd := isolatedCommand(ctx, privateDir, r.mountPoint, filepath.Join(r.mountPoint, dir), argv)
-	cmd.Env = append(append(os.Environ(), r.env...), "TMPDIR="+filepath.Join(r.mountPoint, "t"))
+	tempDir := filepath.Join(r.mountPoint, "t")
+	var tmpfsDir string
+	if r.suite.needsTmpfs {
+		tmpfsDir = tempDir
+	}
+	cmd := isolatedCommand(ctx, privateDir, r.mountPoint, tmpfsDir, filepath.Join(r.mountPoint, dir), argv)
+	cmd.Env = append(append(os.Environ(), r.env...), "TMPDIR="+tempDir)
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		return err

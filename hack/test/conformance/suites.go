@@ -28,6 +28,9 @@ type suite struct {
 	timeout time.Duration
 	// needsBinDir is set if the tests start binaries from the directory in their -bin-dir flag.
 	needsBinDir bool
+	// needsTmpfs puts the data directories on a tmpfs. It is set if the tests start the server with
+	// --unsafe-no-fsync, which MetaStore ignores, and have time limits that one slow fsync would exceed.
+	needsTmpfs bool
 	// fastEnv holds environment variables that shorten the tests in -fast mode.
 	fastEnv []string
 	// fast matches the tests that run in -fast mode, unless slow also matches them. Slow tests take long, or
@@ -63,14 +66,14 @@ var suites = []suite{
 		serial: `TestCtlV3AuthFromKeyPerm|TestWatchDelayFor.*`,
 	},
 	{
-		name: "etcd3", module: apiserver, dir: "pkg/storage/etcd3", testCount: 70, timeout: 10 * time.Minute,
+		name: "etcd3", module: apiserver, dir: "pkg/storage/etcd3", testCount: 70, timeout: 10 * time.Minute, needsTmpfs: true,
 		fast:           `Test.*`,
 		fastInKeyspace: `TestCreate|TestGuaranteedUpdate|TestGetListRecursivePrefix|TestConsistentList`,
 
 		slow: `TestWatch|TestCompact|Test(Create(Ready|Health)|RateLimitHealth|TimeTravelHealth)check` +
 			`|TestWatchChanSync`,
 	},
-	{name: "factory", module: apiserver, dir: "pkg/storage/storagebackend/factory", testCount: 6, timeout: 10 * time.Minute},
+	{name: "factory", module: apiserver, dir: "pkg/storage/storagebackend/factory", testCount: 6, timeout: 10 * time.Minute, needsTmpfs: true},
 }
 
 // groups maps the values of -group to test name patterns. Tests that are in no group run only if -group is
