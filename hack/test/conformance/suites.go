@@ -73,7 +73,14 @@ var suites = []suite{
 		slow: `TestWatch|TestCompact|Test(Create(Ready|Health)|RateLimitHealth|TimeTravelHealth)check` +
 			`|TestWatchChanSync`,
 	},
-	{name: "factory", module: apiserver, dir: "pkg/storage/storagebackend/factory", testCount: 6, timeout: 10 * time.Minute, needsTmpfs: true},
+	{
+		name:       "factory",
+		module:     apiserver,
+		dir:        "pkg/storage/storagebackend/factory",
+		testCount:  6,
+		timeout:    10 * time.Minute,
+		needsTmpfs: true,
+	},
 }
 
 // groups maps the values of -group to test name patterns. Tests that are in no group run only if -group is
