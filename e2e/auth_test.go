@@ -27,7 +27,7 @@ func (c *cluster) expectAuthLifecycle(ctx context.Context) {
 	c.awaitAuthReady(ctx)
 	c.expectCtlMemberList(ctx, 3, "--user=root:first")
 	c.expectRefused(ctx, c.insecureClient(ctx, 0))
-	first := startWriter(c.rootClient("first"), "root/")
+	first := c.startWriter(c.rootClient("first"), "root/")
 	first.expectProgress(ctx, 10)
 
 	By("changing the root password")

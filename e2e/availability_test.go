@@ -27,11 +27,13 @@ const requestTimeout = 10 * time.Second
 type availabilityChecker struct {
 	prefix     string
 	ttlSeconds int64 // lease TTL; a client abandons the lease after that long without a response
+	pacer      *pacer
 	stop       context.CancelFunc
 	running    sync.WaitGroup
 
 	mu         sync.Mutex
 	requests   int
+	unpaced    int            // requests that started while a member was shutting down
 	failures   map[string]int // by operation and error message
 	maxLatency time.Duration
 	puts       map[string]int // acknowledged puts by client
@@ -44,7 +46,13 @@ func (c *cluster) startChecker(ctx context.Context, prefix string, replicas int,
 	GinkgoHelper()
 	run, cancel := context.WithCancel(context.Background())
 	k := &availabilityChecker{
-		prefix: prefix, ttlSeconds: 15, stop: cancel, failures: map[string]int{}, puts: map[string]int{}, watched: map[string]int{},
+		prefix:     prefix,
+		ttlSeconds: 15,
+		pacer:      c.startPacer(),
+		stop:       cancel,
+		failures:   map[string]int{},
+		puts:       map[string]int{},
+		watched:    map[string]int{},
 	}
 	for _, edit := range edits {
 		edit(k)
@@ -128,6 +136,10 @@ func (k *availabilityChecker) runWorkload(ctx context.Context, etcd *clientv3.Cl
 // request makes one request and reports whether it succeeded. The outcome is counted unless the checker was
 // stopped meanwhile.
 func (k *availabilityChecker) request(ctx context.Context, what string, fn func(context.Context) error) bool {
+	paced := k.pacer.isCalm()
+	if paced {
+		time.Sleep(calmPause)
+	}
 	requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	start := time.Now()
@@ -138,6 +150,9 @@ func (k *availabilityChecker) request(ctx context.Context, what string, fn func(
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.requests++
+	if !paced {
+		k.unpaced++
+	}
 	k.maxLatency = max(k.maxLatency, time.Since(start))
 	if err != nil {
 		k.failures[what+": "+err.Error()]++
@@ -225,11 +240,11 @@ func (k *availabilityChecker) expectNoViolations(scenario string) map[string]int
 		failed += k.failures[what]
 		GinkgoWriter.Printf("%6d x %s\n", k.failures[what], what)
 	}
-	AddReportEntry("downtime", fmt.Sprintf("%s: %d requests, %d failed, the slowest took %s",
-		scenario, k.requests, failed, k.maxLatency.Round(time.Millisecond)))
+	AddReportEntry("downtime", fmt.Sprintf("%s: %d requests, %d of them during a shutdown, %d failed, the slowest took %s",
+		scenario, k.requests, k.unpaced, failed, k.maxLatency.Round(time.Millisecond)))
 	Expect(k.requests).To(BeNumerically(">", 100), "the clients made too few requests")
 	Expect(k.violations).To(BeEmpty())
-	k.requests, k.maxLatency = 0, 0
+	k.requests, k.unpaced, k.maxLatency = 0, 0, 0
 	return k.failures
 }
 

@@ -57,7 +57,7 @@ var _ = Describe("backups", Ordered, func() {
 		config := c.clientConfig(0, c.tlsConfig(ctx))
 		config.Username, config.Password = "root", "first"
 		etcd = newClientFromConfig(config)
-		w = startWriter(etcd, "written/")
+		w = c.startWriter(etcd, "written/")
 		w.expectProgress(ctx, 50)
 	}, NodeTimeout(2*readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })

@@ -80,7 +80,7 @@ func (c *cluster) awaitReady(ctx context.Context) *v1alpha1.MetaStoreCluster {
 		for _, pod := range pods {
 			g.Expect(podReady(pod)).To(BeTrue(), "pod %s is not ready", pod.Name)
 		}
-	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
+	}).WithContext(ctx).WithPolling(slowPollInterval).WithTimeout(readyTimeout).Should(Succeed())
 	return object
 }
 

@@ -17,7 +17,7 @@ import (
 // cluster must come back with the same members, all acknowledged writes, and the change.
 func (c *cluster) expectHibernateAndResume(ctx context.Context, replicas int) {
 	GinkgoHelper()
-	w := startWriter(c.serviceClient(ctx), "asleep/")
+	w := c.startWriter(c.serviceClient(ctx), "asleep/")
 	w.expectProgress(ctx, 50)
 	ids, pods := c.memberIDs(ctx), c.podUIDs(ctx)
 	By("pausing")

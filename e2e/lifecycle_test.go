@@ -56,7 +56,7 @@ var _ = Describe("a cluster of three members", func() {
 			}, NodeTimeout(time.Minute))
 
 			It("loses no writes when its pods are deleted one at a time", func(ctx context.Context) {
-				w := startWriter(c.serviceClient(ctx), "deleted/")
+				w := c.startWriter(c.serviceClient(ctx), "deleted/")
 				for ordinal := range replicas {
 					w.expectProgress(ctx, 20)
 					By("deleting pod " + c.podName(ordinal))
@@ -69,13 +69,14 @@ var _ = Describe("a cluster of three members", func() {
 			}, NodeTimeout(10*time.Minute))
 
 			if engine == v1alpha1.EngineRocksDB {
+				It("accepts writes again after history has exhausted its quota", func(ctx context.Context) {
+					c.expectSpaceReclaimed(ctx, replicas)
+				}, NodeTimeout(readyTimeout))
+
+				// This comes late, because the operator does not replace a volume that is younger than two minutes.
 				It("replaces a corrupt member without affecting clients", func(ctx context.Context) {
 					env.requireNodeAccess()
 					c.expectCorruptReplaced(ctx, 1, replicas)
-				}, NodeTimeout(readyTimeout))
-
-				It("accepts writes again after history has exhausted its quota", func(ctx context.Context) {
-					c.expectSpaceReclaimed(ctx, replicas)
 				}, NodeTimeout(readyTimeout))
 
 				It("leaves only its volumes when it is deleted", func(ctx context.Context) {

@@ -17,6 +17,10 @@ import (
 // the length of a key's history.
 const keyLifetime = 500 * time.Millisecond
 
+// busyInterval is the time between a client's requests while a member shuts down. It bounds the length of
+// a key's history.
+const busyInterval = 5 * time.Millisecond
+
 // operation is a request for a single key. If swap is set, it is a compare-and-swap that puts value if the
 // key holds expect.
 type operation struct {
@@ -63,6 +67,7 @@ var registerModel = porcupine.Model{
 // history records the operations and outcomes of concurrent clients. It is checked at the end.
 type history struct {
 	start   time.Time
+	pacer   *pacer
 	stop    context.CancelFunc
 	running sync.WaitGroup
 	mu      sync.Mutex
@@ -70,9 +75,9 @@ type history struct {
 }
 
 // startHistory runs a workload on each client, all on the same keys, until shutdown is called.
-func startHistory(clients ...*clientv3.Client) *history {
+func (c *cluster) startHistory(clients ...*clientv3.Client) *history {
 	ctx, cancel := context.WithCancel(context.Background())
-	h := &history{start: time.Now(), stop: cancel}
+	h := &history{start: time.Now(), pacer: c.startPacer(), stop: cancel}
 	for i, etcd := range clients {
 		h.running.Go(func() { h.runWorkload(ctx, i, etcd) })
 	}
@@ -86,15 +91,10 @@ func (h *history) shutdown() {
 }
 
 func (h *history) runWorkload(ctx context.Context, client int, etcd *clientv3.Client) {
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
 	last := ""
-	for n := 0; ; n++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for n := 0; ctx.Err() == nil; n++ {
+		interval := h.pacer.interval(busyInterval)
+		time.Sleep(interval - time.Since(h.start)%interval) // the clients wake up together, so their requests overlap
 		in := operation{key: fmt.Sprintf("linear/%d", time.Since(h.start)/keyLifetime)}
 		value := fmt.Sprintf("%d-%d", client, n)
 		switch n % 4 {

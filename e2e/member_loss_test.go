@@ -93,7 +93,7 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 
 	It("its quorum permanently forces a new cluster from the most up-to-date member, once approved", func(ctx context.Context) {
 		env.requireNodeAccess()
-		w := startWriter(c.serviceClient(ctx), "quorum/")
+		w := c.startWriter(c.serviceClient(ctx), "quorum/")
 		w.expectProgress(ctx, 50)
 		before := c.memberIDs(ctx)
 		for _, ordinal := range []int{0, 2} {
@@ -149,10 +149,11 @@ func (c *cluster) awaitReplaced(ctx context.Context, before map[string]string, o
 	for _, ordinal := range ordinals {
 		name := c.podName(ordinal)
 		Eventually(func(ctx context.Context) string { return c.memberIDs(ctx)[name] }).
-			WithContext(ctx).WithTimeout(time.Until(deadline)).ShouldNot(BeElementOf("", before[name]), func() string {
-			object, err := c.get(ctx)
-			return fmt.Sprintf("member %s was not replaced; status %+v, error %v", name, object.Status, err)
-		})
+			WithContext(ctx).WithPolling(slowPollInterval).WithTimeout(time.Until(deadline)).
+			ShouldNot(BeElementOf("", before[name]), func() string {
+				object, err := c.get(ctx)
+				return fmt.Sprintf("member %s was not replaced; status %+v, error %v", name, object.Status, err)
+			})
 	}
 	c.awaitReady(ctx)
 	replaced := map[string]bool{}
@@ -181,7 +182,7 @@ func (c *cluster) monitorKey(ctx context.Context, key string, ordinal int) (stop
 		DialOptions: dialWith(c.dialPod),
 	})
 	running.Go(func() {
-		for run.Err() == nil {
+		for ; run.Err() == nil; time.Sleep(time.Millisecond) {
 			requestCtx, done := context.WithTimeout(run, time.Second)
 			response, err := etcd.Get(requestCtx, key)
 			done()

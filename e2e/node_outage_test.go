@@ -47,7 +47,7 @@ var _ = Describe("clusters with a node outage", Ordered, func() {
 		var writers []*writer
 		for _, one := range both {
 			one.memberOn(ctx, node) // fails if the node has no member
-			w := startWriter(one.serviceClient(ctx), "power/")
+			w := one.startWriter(one.serviceClient(ctx), "power/")
 			w.expectProgress(ctx, 20)
 			writers = append(writers, w)
 		}
@@ -95,7 +95,7 @@ var _ = Describe("clusters with a node outage", Ordered, func() {
 	}, NodeTimeout(2*readyTimeout))
 
 	It("replace the member of a permanently lost node", func(ctx context.Context) {
-		w := startWriter(c.serviceClient(ctx), "node/")
+		w := c.startWriter(c.serviceClient(ctx), "node/")
 		w.expectProgress(ctx, 20)
 		before, ordinal := c.memberIDs(ctx), c.memberOn(ctx, node)
 		env.power(ctx, "stop", node)

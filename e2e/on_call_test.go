@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
 	"regexp"
 	"strings"
@@ -88,11 +89,18 @@ var _ = Describe("With only the plugin, an on-call engineer", Ordered, longRunni
 	}, NodeTimeout(2*readyTimeout))
 
 	It("recovers a lost quorum", func(ctx context.Context) {
+		before := c.memberIDs(ctx)
+		want := readValueHashes(ctx, c.serviceClient(ctx))
 		for _, ordinal := range []int{0, 2} {
 			c.runInDataDir(ctx, ordinal, wipeDataDir)
 			Expect(env.client.Delete(ctx, new(c.pod(ctx, ordinal)), client.GracePeriodSeconds(0))).To(Succeed())
 		}
 		t.followAdvice(ctx, "recover", "2 of 3 members have lost their data")
+		c.awaitRestore(ctx, c.onlyRestore(ctx, v1alpha1.RestoreForceNewCluster), v1alpha1.ConditionComplete)
+		c.awaitReplaced(ctx, before, 0, 2)
+		Expect(c.awaitReady(ctx).Status.Recovery).To(HaveValue(HaveField("Survivor", c.podName(1))))
+		Expect(readValueHashes(ctx, c.serviceClient(ctx))).To(Equal(want))
+		c.expectSameData(ctx, replicas)
 		expectHealthy(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
@@ -104,6 +112,25 @@ var _ = Describe("With only the plugin, an on-call engineer", Ordered, longRunni
 		Expect(t.run(ctx, "kubectl metastore ctl -- get later/ --prefix")).To(BeEmpty())
 	}, NodeTimeout(2*readyTimeout))
 })
+
+// onlyRestore returns the name of the only MetaStoreRestore in the cluster's namespace, which must have the given mode.
+func (c *cluster) onlyRestore(ctx context.Context, mode v1alpha1.RestoreMode) string {
+	GinkgoHelper()
+	var list v1alpha1.MetaStoreRestoreList
+	Expect(c.env.client.List(ctx, &list, client.InNamespace(c.key.Namespace))).To(Succeed())
+	Expect(list.Items).To(ConsistOf(HaveField("Spec.Mode", mode)))
+	return list.Items[0].Name
+}
+
+// readValueHashes returns a hash of each key's value, because the values of a full quota are too large to print.
+func readValueHashes(ctx context.Context, etcd *clientv3.Client) map[string]string {
+	GinkgoHelper()
+	values, _ := readKeys(ctx, etcd, "")
+	for key, value := range values {
+		values[key] = fmt.Sprintf("%x", sha256.Sum256([]byte(value)))
+	}
+	return values
+}
 
 // fillQuota puts distinct keys until the quota is exceeded.
 func fillQuota(ctx context.Context, etcd *clientv3.Client, quotaBytes int) {
@@ -129,7 +156,7 @@ func (t *terminal) awaitStatus(ctx context.Context, patterns ...string) (status 
 		for _, pattern := range patterns {
 			g.Expect(status).To(MatchRegexp(pattern))
 		}
-	}).WithContext(ctx).WithPolling(2 * pollInterval).WithTimeout(readyTimeout).Should(Succeed())
+	}).WithContext(ctx).WithPolling(slowPollInterval).WithTimeout(readyTimeout).Should(Succeed())
 	GinkgoWriter.Printf("$ kubectl metastore status\n%s", status)
 	return status
 }

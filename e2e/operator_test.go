@@ -32,7 +32,7 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	It("is not needed for a leader failover, and repairs the loss when it returns", func(ctx context.Context) {
-		w := startWriter(c.serviceClient(ctx), "alone/")
+		w := c.startWriter(c.serviceClient(ctx), "alone/")
 		w.expectProgress(ctx, 20)
 		env.scaleOperator(ctx, 0)
 		DeferCleanup(func(ctx context.Context) { env.scaleOperator(ctx, env.operatorReplicas) })

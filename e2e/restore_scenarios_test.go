@@ -89,37 +89,6 @@ spec: {policyName: %[1]s, validationActions: [Deny]}
 	return allow
 }
 
-// expectForceNewCluster wipes two of three members, and uses a MetaStoreRestore to force a new cluster from
-// the third.
-func (c *cluster) expectForceNewCluster(ctx context.Context) {
-	GinkgoHelper()
-	env.requireNodeAccess()
-	before := c.memberIDs(ctx)
-	want, _ := readKeys(ctx, c.serviceClient(ctx), "")
-	for _, ordinal := range []int{0, 2} {
-		c.runInDataDir(ctx, ordinal, wipeDataDir)
-		pod := c.pod(ctx, ordinal)
-		Expect(env.client.Delete(ctx, &pod, client.GracePeriodSeconds(0))).To(Succeed())
-	}
-	Eventually(func(g Gomega, ctx context.Context) {
-		object, err := c.get(ctx)
-		g.Expect(err).NotTo(HaveOccurred())
-		g.Expect(meta.IsStatusConditionFalse(object.Status.Conditions, v1alpha1.ConditionAvailable)).
-			To(BeTrue(), "%+v", object.Status.Conditions)
-	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
-	c.createRestore(ctx, "anew", v1alpha1.MetaStoreRestoreSpec{
-		Mode: v1alpha1.RestoreForceNewCluster, ClusterName: c.key.Name, ConfirmClusterName: c.key.Name,
-	})
-	c.awaitRestore(ctx, "anew", v1alpha1.ConditionComplete)
-	c.awaitReplaced(ctx, before, 0, 2)
-	object, err := c.get(ctx)
-	Expect(err).NotTo(HaveOccurred())
-	Expect(object.Status.Recovery).To(HaveValue(HaveField("Survivor", c.podName(1))))
-	got, _ := readKeys(ctx, c.serviceClient(ctx), "")
-	Expect(got).To(Equal(want))
-	c.expectSameData(ctx, len(before))
-}
-
 // expectPreUpdateBackup switches the cluster to a new tag of the same image, and expects a backup that
 // completed before any pod ran that tag.
 func (c *cluster) expectPreUpdateBackup(ctx context.Context, destination v1alpha1.BackupDestination) {

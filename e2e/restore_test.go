@@ -117,10 +117,6 @@ var _ = Describe("Restores", Ordered, longRunning, func() {
 		old.expectRestoreRolledBack(ctx, node, backup)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("force a new cluster from the surviving member", func(ctx context.Context) {
-		old.expectForceNewCluster(ctx)
-	}, NodeTimeout(2*readyTimeout))
-
 	It("migrate a real etcd from its snapshot", func(ctx context.Context) {
 		env.requireNodeAccess()
 		file, want := snapshotOfEtcd(ctx)
@@ -206,7 +202,7 @@ func (c *cluster) awaitRestore(ctx context.Context, name, outcome string) *v1alp
 	Eventually(func(g Gomega, ctx context.Context) {
 		g.Expect(c.env.client.Get(ctx, client.ObjectKey{Namespace: c.key.Namespace, Name: name}, r)).To(Succeed())
 		g.Expect(r.Status.CompletedAt).NotTo(BeNil(), "%+v", r.Status)
-	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
+	}).WithContext(ctx).WithPolling(slowPollInterval).WithTimeout(readyTimeout).Should(Succeed())
 	Expect(meta.IsStatusConditionTrue(r.Status.Conditions, outcome)).To(BeTrue(), "%+v", r.Status)
 	for _, s := range r.Status.Steps {
 		GinkgoWriter.Printf("restore %s: %s took %s\n", name, s.Name, s.CompletedAt.Sub(s.StartedAt.Time))

@@ -26,8 +26,8 @@ var _ = Describe("scaling", Ordered, longRunning, func() {
 		namespace = env.createNamespace(ctx)
 		c = createCluster(ctx, namespace, "grow", v1alpha1.EngineRocksDB, 1, withFaultTestSettings)
 		c.awaitReady(ctx)
-		w = startWriter(c.serviceClient(ctx), "scaled/")
-		h = startHistory(c.serviceClient(ctx), c.serviceClient(ctx), c.defaultClient(ctx, 3), c.defaultClient(ctx, 3))
+		w = c.startWriter(c.serviceClient(ctx), "scaled/")
+		h = c.startHistory(c.serviceClient(ctx), c.serviceClient(ctx), c.defaultClient(ctx, 3), c.defaultClient(ctx, 3))
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 

@@ -71,7 +71,7 @@ var _ = Describe("A standby", func() {
 		t := openTerminal(ctx, namespace)
 		Eventually(t.try).WithContext(ctx).WithArguments("kubectl metastore status west").WithTimeout(progressTimeout).
 			Should(MatchRegexp(`Replication +Following, lag under 5s`))
-		writer := startWriter(connect(west), "west/")
+		writer := west.startWriter(connect(west), "west/")
 		writer.expectProgress(ctx, 10)
 
 		By("ignoring a tenant that asks for a promotion")

@@ -21,6 +21,8 @@ const (
 	nodeTimeout     = 2 * time.Minute
 	progressTimeout = time.Minute
 	pollInterval    = 500 * time.Millisecond
+	// slowPollInterval is for the long waits for a state that lasts, whose polls would keep the API server busy.
+	slowPollInterval = 3 * pollInterval
 )
 
 // longRunning marks the slowest containers. They start first, so that they do not keep running alone after

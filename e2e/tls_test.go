@@ -91,7 +91,7 @@ var _ = Describe("TLS on a live cluster", longRunning, func() {
 // startWriters starts one writer that uses the Service and one that uses the members' DNS names.
 func (c *cluster) startWriters(ctx context.Context, prefix string, dial func(context.Context, int) *clientv3.Client) []*writer {
 	GinkgoHelper()
-	return []*writer{startWriter(dial(ctx, 0), prefix+"service/"), startWriter(dial(ctx, 3), prefix+"members/")}
+	return []*writer{c.startWriter(dial(ctx, 0), prefix+"service/"), c.startWriter(dial(ctx, 3), prefix+"members/")}
 }
 
 // expectNoFailedWrites expects that no write has failed. It first waits for a few more writes, which reveal

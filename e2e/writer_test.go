@@ -16,6 +16,7 @@ import (
 type writer struct {
 	prefix string
 	etcd   *clientv3.Client
+	pacer  *pacer
 	stop   context.CancelFunc
 	done   chan struct{}
 
@@ -27,9 +28,17 @@ type writer struct {
 }
 
 // startWriter writes keys under prefix until verifyWrites is called or the spec ends.
-func startWriter(etcd *clientv3.Client, prefix string) *writer {
+func (c *cluster) startWriter(etcd *clientv3.Client, prefix string) *writer {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &writer{prefix: prefix, etcd: etcd, stop: cancel, done: make(chan struct{}), acked: map[string]string{}, lastAck: time.Now()}
+	w := &writer{
+		prefix:  prefix,
+		etcd:    etcd,
+		pacer:   c.startPacer(),
+		stop:    cancel,
+		done:    make(chan struct{}),
+		acked:   map[string]string{},
+		lastAck: time.Now(),
+	}
 	go w.run(ctx)
 	DeferCleanup(w.shutdown)
 	return w
@@ -37,14 +46,14 @@ func startWriter(etcd *clientv3.Client, prefix string) *writer {
 
 func (w *writer) run(ctx context.Context) {
 	defer close(w.done)
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
+	var lastStart time.Time
 	for i := 0; ; i++ {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(w.pacer.interval(10*time.Millisecond) - time.Since(lastStart)):
 		}
+		lastStart = time.Now()
 		key, value := fmt.Sprintf("%s%08d", w.prefix, i), fmt.Sprintf("value of %d", i)
 		putCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		_, err := w.etcd.Put(putCtx, key, value)

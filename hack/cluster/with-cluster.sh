@@ -11,6 +11,7 @@
 #   MORE_IMAGES  additional image archives to load
 #   KEEP=1       leaves the cluster running
 #   REACH        forward makes a run on the local cluster reach pods as it would on kind
+#   VOLUMES      how many volumes to create in advance on each node of the local cluster
 #   STORE        a server binary; the local control plane uses three members of it instead of etcd.
 #                After COMMAND exits, the members must have equal hashes and no alarms.
 #
@@ -137,6 +138,7 @@ local_up() {
   started=1
   hack/cluster/kubernetes/cluster.sh up
   hack/cluster/kubernetes/cluster.sh load "${images[@]}"
+  [ -z "${VOLUMES:-}" ] || hack/cluster/kubernetes/cluster.sh volumes "$VOLUMES"
   KUBECTL=$cache/kubernetes/assets/kubectl
   [ "${REACH:-}" = forward ] || REACH=direct
   export REACH NODE_SH=$repo/hack/cluster/kubernetes/node.sh

@@ -30,11 +30,13 @@ version_flags() {
   done
 }
 
+# unpack NAME... unpacks the whole bundle, which takes no longer than one binary, and requires the names.
 unpack() {
-  say "unpacking ${*} from $(basename "$KUBE_BUNDLE")"
-  tar -xJf "$KUBE_BUNDLE" -C "$BIN" "$@"
-  local name
-  for name in "$@"; do echo bundle >"$BIN/.$name.stamp"; done
+  say "unpacking $(basename "$KUBE_BUNDLE")"
+  local name names
+  names=$(tar -xvJf "$KUBE_BUNDLE" -C "$BIN")
+  for name in $names; do echo bundle >"$BIN/.$name.stamp"; done
+  for name in "$@"; do grep -qx "$name" <<<"$names" || die "KUBE_BUNDLE=$KUBE_BUNDLE does not contain $name"; done
 }
 
 # show_progress TOTAL counts the packages that `go build -v` prints, and reports progress

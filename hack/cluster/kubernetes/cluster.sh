@@ -5,6 +5,7 @@
 #   machines           like up, but start only containerd on each node, for kubeadm
 #   down               stop the cluster and remove its state; safe to call at any time
 #   load FILE.tar...   load images into every node
+#   volumes N          create N volumes of 1Gi on each node, which bind without being provisioned
 #   node start|stop N  power a node on or off; node exec N COMMAND... runs a command on it
 #   kubectl ARG...     run kubectl as the cluster administrator
 #   run COMMAND...     run a command with KUBECONFIG set and routes to pods, Services and nodes
@@ -99,6 +100,19 @@ load_into() {
   done
 }
 
+# The provisioner runs one pod to create a volume and another to delete it, which costs more than the
+# pod that uses the volume. The scheduler prefers volumes that exist, so the provisioner is left with
+# larger PVCs and other storage classes.
+volumes() {
+  local n i
+  for n in $(running_nodes); do
+    for i in $(seq 1 "$1"); do
+      install -d -m 0777 "$STATE/node$n/volumes/ready-$i"
+      sed "s/NODE/node$n/; s/INDEX/$i/" "$KUBE_DIR/ready-volume.yaml"
+    done
+  done | kubectl create -f - >/dev/null
+}
+
 # on_each NUMBERS COMMAND ARG... runs COMMAND NUMBER ARG... for all nodes in parallel.
 on_each() {
   local n pid pids=() numbers=$1 command=$2
@@ -135,6 +149,7 @@ up) up ;;
 machines) machines ;;
 down) down ;;
 load) load "$@" ;;
+volumes) volumes "$@" ;;
 node) exec "$KUBE_DIR/node.sh" "$@" ;;
 kubectl) kubectl "$@" ;;
 run) in_control env KUBECONFIG="$ADMIN_CONFIG" "$@" ;;

@@ -10,7 +10,7 @@ mkdir -p "$STATE/log"
 
 if [ -z "${STORE:-}" ]; then
   # Skip fsync, because a test cluster does not need to survive a host crash.
-  start_in_control etcd "$BIN/etcd" --data-dir "$STATE/etcd" --unsafe-no-fsync --log-level warn \
+  start_in_control etcd env "${FRUGAL_GO[@]}" "$BIN/etcd" --data-dir "$STATE/etcd" --unsafe-no-fsync --log-level warn \
     --listen-client-urls "$(store_client 1)" --advertise-client-urls "$(store_client 1)" --listen-peer-urls "$(store_peer 1)"
   members=1
 else
@@ -40,5 +40,5 @@ start_in_control kube-apiserver "$BIN/kube" kube-apiserver --etcd-servers="$(sto
 LOG_HINT=$STATE/log/kube-apiserver.log wait_for 120 "kube-apiserver to be ready" kubectl get --raw /readyz
 
 "$KUBE_DIR/controller-manager.sh"
-start_in_control kube-scheduler "$BIN/kube" kube-scheduler --kubeconfig="$pki/scheduler.conf" \
+start_in_control kube-scheduler env "${FRUGAL_GO[@]}" "$BIN/kube" kube-scheduler --kubeconfig="$pki/scheduler.conf" \
   --leader-elect=false --bind-address=127.0.0.1 --profiling=false

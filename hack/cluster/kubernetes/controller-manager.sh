@@ -9,7 +9,7 @@ for pid in $(netns_pids "$NET_PREFIX"); do
   wait_for 30 "kube-controller-manager to exit" test ! -e "/proc/$pid/exe"
 done
 
-start_in_control kube-controller-manager "$BIN/kube" kube-controller-manager --kubeconfig="$pki/controller-manager.conf" \
-  --leader-elect=false --use-service-account-credentials --service-account-private-key-file="$pki/sa.key" \
+start_in_control kube-controller-manager env "${FRUGAL_GO[@]}" "$BIN/kube" kube-controller-manager \
+  --kubeconfig="$pki/controller-manager.conf" --leader-elect=false --use-service-account-credentials --service-account-private-key-file="$pki/sa.key" \
   --root-ca-file="$pki/ca.crt" --cluster-signing-cert-file="$pki/ca.crt" --cluster-signing-key-file="$pki/ca.key" \
   --node-monitor-grace-period=20s --bind-address=127.0.0.1 --profiling=false "$@"

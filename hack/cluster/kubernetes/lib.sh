@@ -26,6 +26,10 @@ SERVICE_NET=10.96    # a /16
 ADMIN_CONFIG=$STATE/pki/admin.conf
 STORE_MEMBERS=3      # used only if $STORE is set
 
+# All components share a few CPUs. With one thread each, they spend less CPU time looking for work,
+# and with a larger heap, less on garbage collection.
+FRUGAL_GO=(GOMAXPROCS=1 GOGC=300)
+
 say() { printf '[%4ds] %s\n' "$SECONDS" "$*"; }
 
 die() {

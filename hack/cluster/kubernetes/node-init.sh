@@ -146,6 +146,7 @@ mount_disk
 mount --make-rshared / # so that pods see the volumes that the kubelet mounts
 write_settings
 
+export "${FRUGAL_GO[@]}" # containers do not inherit this
 containerd --config "$disk/containerd.toml" >"$log/$name-containerd.log" 2>&1 &
 pids=($!)
 LOG_HINT=$log/$name-containerd.log wait_for 60 "containerd on $name" ctr version

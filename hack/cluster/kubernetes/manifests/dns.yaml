@@ -57,6 +57,7 @@ spec:
         image: metastore.test/coredns:1
         imagePullPolicy: Never
         args: [-conf, /etc/coredns/Corefile]
+        env: [{name: GOMAXPROCS, value: "1"}]
         resources: {requests: {cpu: 200m}}  # without a request, lookups time out on a saturated machine
         volumeMounts: [{name: c, mountPath: /etc/coredns}]
         readinessProbe: {httpGet: {path: /ready, port: 8181}, periodSeconds: 2}

@@ -49,6 +49,7 @@ data:
     kind: Pod
     metadata: {name: helper-pod}
     spec:
+      hostNetwork: true  # the helper needs no network, and setting one up is much of its cost
       priorityClassName: system-node-critical
       tolerations: [{key: node.kubernetes.io/disk-pressure, operator: Exists, effect: NoSchedule}]
       containers:
