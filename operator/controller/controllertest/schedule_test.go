@@ -307,6 +307,8 @@ var _ = Describe("A backup that is gone", func() {
 		f.start()
 		b := f.createBackup("a", withArtifactDeletion)
 		f.awaitOutcome("a", backup.OutcomeComplete)
+		// The Job of a backup that is already being deleted would remain until the backup is gone.
+		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(ConsistOf("a-delete"))
 		stale := f.getBackup("a")
