@@ -30,7 +30,7 @@ linters:
       default-signifies-exhaustive: false
       # Check state.Stage and state.Availability. The linter has no allowlist and RE2 has no negation, so this
       # matches every type whose name starts with neither "Stag" nor "Av".
-      ignore-types: '\.([^AS]|A[^v]|S[^t]|St[^a]|Sta[^g])\w*$'
+      ignore-enum-types: '\.([^AS]|A[^v]|S[^t]|St[^a]|Sta[^g])\w*$'
     lll: {line-length: 140, tab-width: 4}
     misspell:
       ignore-rules: [nmae] # a deliberate typo in a test

@@ -57,18 +57,18 @@ image: etcd-image operator-image-files ## build the server, operator and etcd im
 	done
 
 .PHONY: test
-test: require-go ## run the unit, contract and multi-member tests on both engines, the simulator, and the operator's envtest suite; SOAK=1 adds test-soak
+test: require-go ## run the unit, contract and multi-member tests on both engines, the simulator, and the operator's envtest suite; SOAK=1 adds test-soak, and draws new seeds
 	@hack/build/report.sh $(MAKE) $(FIND_ROCKSDB) test-stages
 
 .PHONY: test-one
-test-one: test-tools $(if $(findstring hack/test/install,$(PACKAGE)),artifact-test-tools) $(if $(findstring test/system,$(PACKAGE)),test-packages) ## run the tests of PACKAGE=; TEST= selects a test by name, SPEC= an operator spec by its text
+test-one: test-tools ## run the tests of PACKAGE=; TEST= selects a test by name, SPEC= an operator spec by its text
 	@$(MAKE) $(FIND_ROCKSDB) test-one-stage
 
 .PHONY: e2e
 e2e: image release-here $(S3_SERVER) ## run the Ginkgo end-to-end suite on a real Kubernetes cluster; E2E_FOCUS= selects specs by their text
 	@$(STAGE) 'e2e: compile' go test -c -tags $(GO_TAGS) -o bin/e2e.test ./e2e
 	@go build -tags $(GO_TAGS) -o $(TOOLS)/ginkgo github.com/onsi/ginkgo/v2/ginkgo
-	@NODES=4 hack/cluster/with-cluster.sh hack/test/e2e.sh || status=$$?; cat dist/e2e-slowest || true; exit $${status:-0}
+	@NODES=4 VOLUMES=25 hack/cluster/with-cluster.sh hack/test/e2e.sh || status=$$?; cat dist/e2e-slowest || true; exit $${status:-0}
 
 # controller-gen's pattern for quantities accepts values that Go cannot parse, such as 1e0.5. This sed
 # command replaces it; operator/sanitize has the same limits.
@@ -118,9 +118,12 @@ GENERATED := server/rpc/metastorepb api/v1alpha1/zz_generated.deepcopy.go config
              server/rpc/version.go operator/resources/image.go config/manager/manager.yaml $(wildcard charts/*/Chart.yaml)
 
 .PHONY: verify
-verify: lint $(CONTROLLER_GEN) ## run lint, and check that the modules are tidy and the generated files are up to date
-	@$(STAGE) 'verify: modules are tidy' hack/test/check.sh tidy $(MODULES)
+verify: lint verify-modules $(CONTROLLER_GEN) ## run lint, and check that the modules are tidy and the generated files are up to date
 	@$(STAGE) 'verify: generated files' hack/test/check.sh generated $(GENERATED)
+
+.PHONY: verify-modules
+verify-modules: require-go
+	@$(STAGE) 'verify: modules are tidy' hack/test/check.sh tidy $(MODULES)
 
 .PHONY: clean
 clean: ## remove bin/ and dist/; the cache is kept

@@ -8,12 +8,48 @@ import (
 	"strings"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/hack/test/userenv"
 )
 
 func TestMain(m *testing.M) {
 	userenv.Clear()
 	m.Run()
+}
+
+// recipeEnvironment returns the environment of the recipe that make runs for the given target and variables.
+func recipeEnvironment(t *testing.T, arguments string) string {
+	t.Helper()
+	prereq.Programs(t, "test", "make", "bash")
+	words := strings.Fields(arguments)
+	cmd := exec.Command("make", append([]string{"-C", "..", "-f", "Makefile", "-f", "-"}, words...)...)
+	cmd.Stdin = strings.NewReader(words[0] + ": ; @env\n") // replaces the recipe
+	cmd.Env = append(os.Environ(), "MAKEFLAGS=")
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("make %s: %v", arguments, err)
+	}
+	return string(out)
+}
+
+// If make and package prereq disagreed on the variable, CI would skip tests and pass.
+func TestMakeTurnsSkipsIntoFailures(t *testing.T) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "METASTORE_") {
+			t.Setenv(name, "")
+		}
+	}
+	if prereq.UnderMake() {
+		t.Fatal("prereq assumes make without a variable that says so")
+	}
+	for line := range strings.Lines(recipeEnvironment(t, "test")) {
+		if name, value, _ := strings.Cut(strings.TrimSpace(line), "="); strings.HasPrefix(name, "METASTORE_") {
+			t.Setenv(name, value)
+		}
+	}
+	if !prereq.UnderMake() {
+		t.Error("prereq does not recognize make's environment")
+	}
 }
 
 func TestUsersSettingsAreHidden(t *testing.T) {
@@ -33,12 +69,8 @@ func TestUsersSettingsAreHidden(t *testing.T) {
 		"test CLUSTER=kubeconfig": all[:4],
 		"run CLUSTER=":            all,
 	} {
-		cmd := exec.Command("make", append([]string{"-C", "..", "-f", "Makefile", "-f", "-"}, strings.Fields(arguments)...)...)
-		cmd.Stdin = strings.NewReader("test run: ; @env\n") // replaces the recipes
-		cmd.Env = append(os.Environ(), "MAKEFLAGS=")
-		out, err := cmd.Output()
-		if got := visibleIn(string(out)); err != nil || !slices.Equal(got, want) {
-			t.Errorf("make %s: %v; the recipe sees %q, want %q", arguments, err, got, want)
+		if got := visibleIn(recipeEnvironment(t, arguments)); !slices.Equal(got, want) {
+			t.Errorf("make %s: the recipe sees %q, want %q", arguments, got, want)
 		}
 	}
 	userenv.Clear()

@@ -63,10 +63,15 @@ var restricted = map[string][]string{
 	"hack/test/freeport":             {"hack", "server/test"},
 	"hack/test/cgroup":               {"hack", "server/test"},
 	"hack/test/fault":                {"hack", "server/test"},
+	"hack/test/prereq":               {"hack", "server/test"},
+	"hack/test/testseed":             {"server/store/engine/enginetest"},
 }
 
 // testHelpers lists the packages that the tests of every component may import.
-var testHelpers = []string{"hack/test/cgroup", "hack/test/fault", "hack/test/freeport", "hack/test/userenv"}
+var testHelpers = []string{
+	"hack/test/cgroup", "hack/test/fault", "hack/test/freeport", "hack/test/prereq", "hack/test/testseed",
+	"hack/test/userenv",
+}
 
 // oracle is etcd's server. Tests compare against it, but production code must not depend on it,
 // except for message packages and the proxies behind two subcommands.

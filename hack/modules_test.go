@@ -12,7 +12,7 @@ import (
 // once if they all use the same versions of it and of its dependencies.
 var builtTogether = []string{
 	".", "hack/cluster/kubernetes/src/kube", "hack/cluster/kubernetes/src/addons", "hack/test/s3server",
-	"hack/test/gcsserver",
+	"hack/test/gcsserver", "hack/tools",
 }
 
 func TestModulesAgreeOnVersions(t *testing.T) {

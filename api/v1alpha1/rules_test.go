@@ -16,14 +16,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
 	"sigs.k8s.io/yaml"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 // startAPI runs an API server with this package's CRDs.
 func startAPI(t *testing.T) client.Client {
 	t.Helper()
-	if os.Getenv("KUBEBUILDER_ASSETS") == "" {
-		t.Fatal("KUBEBUILDER_ASSETS is not set: the rules are judged by a real kube-apiserver; `make test` sets it")
-	}
+	prereq.KubeBinary(t, "test", "kube-apiserver")
 	env := &envtest.Environment{
 		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // a busy machine takes long
 		CRDDirectoryPaths:        []string{filepath.Join("..", "..", "config", "crd", "bases")},

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
-func TestPodsWorkload(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds and runs the server")
-	}
+func TestSoakPodsWorkload(t *testing.T) {
+	prereq.Soak(t)
 	binary := filepath.Join(t.TempDir(), "metastore")
 	// Unlike `go build`, `go run` caches the linked binary. With -exec, it copies the binary instead of running it.
 	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../../server/cmd/metastore",

@@ -8,12 +8,18 @@ USER_ENV  := $(filter-out $(INHERITED),$(filter $(addsuffix %,$(shell cat hack/t
 $(foreach name,$(USER_ENV),$(if $(filter environment,$(origin $(name))), \
   $(eval unexport $(name)) $(eval run: export $(name) := $$(value $(name)))))
 
+# Tests that `go test` would skip run under make, or fail if a tool is missing; see hack/test/prereq.
+export METASTORE_UNDER_MAKE := 1
+
 TOOLS          := $(METASTORE_CACHE)/tools
 CONTROLLER_GEN := $(TOOLS)/controller-gen
 KUBECONFORM    := $(TOOLS)/kubeconform
 PROMTOOL       := $(TOOLS)/promtool
 GOTESTSUM      := $(TOOLS)/gotestsum
-GOLANGCI_LINT  := $(TOOLS)/golangci-lint
+H2SPEC         := $(TOOLS)/h2spec
+# Choose a version that conda-forge has, or CI builds it from source.
+LINT_VERSION   := 2.12.2
+GOLANGCI_LINT  := $(TOOLS)/golangci-lint-$(LINT_VERSION)/bin/golangci-lint
 S3_SERVER      := $(TOOLS)/versitygw
 GCS_SERVER     := $(TOOLS)/fake-gcs-server
 AZURITE        := $(TOOLS)/azurite/installed
@@ -25,7 +31,7 @@ BARE_SYSTEM    := $(METASTORE_CACHE)/bare-system
 RELEASED_DIR    := $(METASTORE_CACHE)/released/$(RELEASED)/static
 RELEASED_SERVER := $(RELEASED_DIR)/metastore
 BUILD_RELEASED   = $(WITH_ROCKSDB) ROCKSDB_TAGS='$(ROCKSDB_TAGS)' GO_TAGS='$(GO_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)' hack/test/released.sh $(RELEASED) $(RELEASED_DIR)
-LINT           := env GOLANGCI_LINT_CACHE=$(METASTORE_CACHE)/golangci $(GOLANGCI_LINT) run
+LINT           := env GOGC=300 GOLANGCI_LINT_CACHE=$(METASTORE_CACHE)/golangci $(GOLANGCI_LINT) run
 STAGE          := hack/build/stage.sh
 # GO_TEST runs go test and lists the skipped tests with their reasons. go vet runs in `make verify`.
 GO_TEST        := $(GOTESTSUM) --format standard-quiet -- -vet=off
@@ -42,7 +48,10 @@ export STATIC_LINK
 # Binaries and tests are linked without debug information. Not generating it saves an eighth of the
 # compile time.
 NO_DWARF := -gcflags=all=-dwarf=false
-override GOFLAGS := $(NO_DWARF) $(filter-out $(NO_DWARF),$(or $(GOFLAGS),$(shell go env GOFLAGS 2>/dev/null)))
+# The go command already runs a compiler on each CPU. With one thread and a larger heap each, they need a
+# quarter less CPU time. Unlike the environment, -toolexec does not reach the tests and their servers.
+FRUGAL_TOOLS := '-toolexec=env GOMAXPROCS=1 GOGC=400'
+override GOFLAGS := $(NO_DWARF) $(FRUGAL_TOOLS) $(filter-out $(NO_DWARF) $(FRUGAL_TOOLS),$(or $(GOFLAGS),$(shell go env GOFLAGS 2>/dev/null)))
 CGO_CFLAGS   ?= -O2
 CGO_CXXFLAGS ?= -O2
 export GOFLAGS CGO_CFLAGS CGO_CXXFLAGS

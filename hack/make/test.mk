@@ -13,8 +13,11 @@ SOAK_TESTS    := ^TestSoak
 QUICK_TESTS    = $(RUN_TESTS) -skip '$(if $(SOAK),,$(SOAK_TESTS)|)$(OBJECT_STORE_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
 COMMAND_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
-SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup \
+SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup ./hack/bench \
   $$(go list ./server/... ./hack/... | grep -vE '/(server/test/system|server/cmd/metastore|hack|hack/test/install)$$')
+
+# Randomized tests have fixed seeds, except in these targets; see hack/test/testseed.
+$(if $(SOAK),test-stages test-server test-programs) test-soak race sim damage metamorphic differential: export TEST_SEED ?= random
 
 .PHONY: test-stages
 test-stages: test-tools $(GOTESTSUM)
@@ -30,15 +33,25 @@ test-server: packages $(GOTESTSUM)
 test-programs: packages test-tools $(GOTESTSUM)
 	@$(STAGE) 'test: commands, CRDs and operator' $(QUICK_TESTS) $(COMMAND_PACKAGES)
 
+# test-one installs what the package needs. The object stores take minutes to build, so it leaves them out if TEST=
+# names a test that does not use them.
+OBJECT_STORE_PACKAGE = $(filter %/cmd/metastore %/backup/destination,$(PACKAGE:/=))
+USES_OBJECT_STORES   = $(if $(TEST),$(findstring S3,$(TEST))$(findstring Emulated,$(TEST)),$(OBJECT_STORE_PACKAGE))
+TEST_ONE_TOOLS       = $(if $(findstring hack/test/install,$(PACKAGE)),artifact-test-tools) \
+  $(if $(findstring test/system,$(PACKAGE)),member-test-tools) $(if $(USES_OBJECT_STORES),$(OBJECT_STORES))
+
 .PHONY: test-one-stage
-test-one-stage:
+test-one-stage: $(TEST_ONE_TOOLS)
 	@$(WITH_ENVTEST) $(WITH_ENGINES) go test -vet=off -tags $(ENGINE_TAGS) $(TEST_FLAGS) -count=1 -v \
 	  $(if $(TEST),-run '^$(subst /,$$/^,$(TEST))$$') $(PACKAGE) $(if $(SPEC),-args -ginkgo.focus='$(SPEC)')
 
 .PHONY: test-soak
-test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... tests, which use more seeds and more data and cover the operator's rare paths
+test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... tests, which use more seeds and more data and cover the operator's rare paths, and the randomized tests with new seeds
 	@hack/build/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
-	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
+	  $(call packages_with,^func TestSoak)
+	@hack/build/report.sh $(STAGE) 'test: new seeds' $(RUN_TESTS) -count=1 -skip '$(SOAK_TESTS)|TestController|$(OBJECT_STORE_TESTS)' \
+	  $(call packages_with,testseed\.|enginetest\.Run)
+packages_with = $$(grep -rlE '$(1)' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
 
 # A shallow clone lacks the released commit, so it skips the upgrade test.
 .PHONY: test-system
@@ -68,7 +81,7 @@ test-object-stores: packages $(GOTESTSUM) $(OBJECT_STORES)
 OBJECT_STORE_TESTS := TestBackup.*S3|TestEmulated
 
 .PHONY: test-members
-test-members: test-packages kube-assets $(GOTESTSUM)
+test-members: member-test-tools $(GOTESTSUM)
 	@$(STAGE) 'test: clusters under fault injection' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 ./server/test/system/... \
 	  -upgrade.from="$$(ls $(RELEASED_SERVER) 2>/dev/null)"
 
@@ -76,9 +89,10 @@ test-members: test-packages kube-assets $(GOTESTSUM)
 # CPU-bound and would miss their deadlines, so -parallel overrides that. Ginkgo rejects the flag, but does not
 # see it with SPEC_PROCESSES.
 .PHONY: race
-race: test-packages artifact-test-tools $(OBJECT_STORES) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
+race: member-test-tools $(OBJECT_STORES) $(GOTESTSUM) ## run the tests with the race detector; RACE= selects packages
 	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets SPEC_PROCESSES=2 $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m -parallel 4 $(RACE)
-RACE ?= ./api/... ./hack/... ./operator/... ./server/...
+# The installation tests are left out: their servers are separate binaries without the race detector.
+RACE ?= ./operator/controller/controllertest $$(go list ./server/... ./operator/... ./api/... ./hack/... | grep -v /hack/test/install)
 
 # The memory engine spares race-short from compiling the RocksDB bindings again. Its tests must not assert
 # latencies or memory use.

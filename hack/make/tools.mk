@@ -7,6 +7,9 @@ test-tools: require-go
 .PHONY: install-test-tools
 install-test-tools: packages kube-assets $(KUBECONFORM) $(PROMTOOL)
 
+.PHONY: member-test-tools
+member-test-tools: test-packages kube-assets $(H2SPEC)
+
 .PHONY: artifact-test-tools
 artifact-test-tools: install-test-tools install-test-packages release-here $(KREW)
 
@@ -72,9 +75,12 @@ $(GOTESTSUM): hack/tools/go.mod hack/tools/go.sum | require-go
 	@$(STAGE) 'tools: gotestsum' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ gotest.tools/gotestsum
 	@touch $@
 
-$(GOLANGCI_LINT): hack/tools/go.mod hack/tools/go.sum | require-go
-	@$(STAGE) 'tools: golangci-lint (once, about 4 minutes on two cores)' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+$(H2SPEC): hack/tools/go.mod hack/tools/go.sum | require-go
+	@$(STAGE) 'tools: h2spec' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/summerwind/h2spec/cmd/h2spec
 	@touch $@
+
+$(GOLANGCI_LINT): | require-go
+	@$(STAGE) 'tools: golangci-lint' hack/test/golangci-lint.sh $(LINT_VERSION) $(TOOLS)/golangci-lint-$(LINT_VERSION)
 
 $(RELEASED_SERVER): | static-packages
 	@$(STAGE) 'build: the released server, $(RELEASED)' $(BUILD_RELEASED) server

@@ -5,10 +5,12 @@ set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
 
 # hack/build/stage.sh writes the test durations and the failures here.
-TEST_TIMES=$(mktemp -d)
+TEST_TIMES=$PWD/dist/test-times
+rm -rf "$TEST_TIMES"
+mkdir -p "$TEST_TIMES"
 FAILED_TESTS=$(mktemp)
 export TEST_TIMES FAILED_TESTS
-trap 'rm -rf "$TEST_TIMES" "$FAILED_TESTS"' EXIT
+trap 'rm -f "$FAILED_TESTS"' EXIT
 
 report=()
 failed=0
@@ -31,7 +33,7 @@ if [ "$failed" = 1 ] && [ -d dist/e2e-logs ]; then
   done
 fi
 [ ! -e dist/e2e-slowest ] || sed -n 's/^slowest: \([0-9.]*\)s /\1 /p' dist/e2e-slowest >"$TEST_TIMES/e2e.txt"
-echo "### the ten slowest tests:"
+echo "### the ten slowest tests (for more: hack/test/slowest.sh dist/test-times N):"
 hack/test/slowest.sh "$TEST_TIMES" 10
 echo "### ran in $SECONDS s:"
 printf '  %s\n' "${report[@]}"

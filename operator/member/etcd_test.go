@@ -5,8 +5,8 @@ import (
 	"errors"
 	"maps"
 	"net"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -27,12 +27,14 @@ type server struct {
 	promote error
 	// defragment handles Defragment. If it is nil, the RPC hangs.
 	defragment error
-	hang       bool
-	added      chan *pb.MemberAddRequest
+	// hang is called by Status, which then hangs.
+	hang  func(context.Context)
+	added chan *pb.MemberAddRequest
 }
 
 func (s *server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	if s.hang {
+	if s.hang != nil {
+		s.hang(ctx)
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -132,15 +134,17 @@ func TestObserveWithoutQuorumHasNoList(t *testing.T) {
 
 func TestObserveCostsOneTimeoutHoweverManyMembersHang(t *testing.T) {
 	endpoints := []string{"http://127.0.0.1:1"}
+	var first atomic.Pointer[context.Context]
+	hang := func(ctx context.Context) {
+		if !first.CompareAndSwap(nil, &ctx) && (*first.Load()).Err() != nil {
+			t.Error("a member was asked only after another one had timed out")
+		}
+	}
 	for range 5 {
-		endpoints = append(endpoints, serve(t, &server{hang: true, members: []*pb.Member{{ID: 1}}}))
+		endpoints = append(endpoints, serve(t, &server{hang: hang, members: []*pb.Member{{ID: 1}}}))
 	}
 	alive := serve(t, &server{status: statusResponse(1, 10), members: []*pb.Member{{ID: 1}}})
-	began := time.Now()
 	v := NewEtcdClient(Options{}).Observe(t.Context(), append(endpoints, alive))
-	if spent := time.Since(began); spent > 8*time.Second { // five sequential timeouts would take 10 s
-		t.Errorf("took %v", spent)
-	}
 	if len(v.ErrByEndpoint) != 6 || v.StatusByEndpoint[alive].ID != 1 || v.MemberListErr != nil {
 		t.Errorf("%+v", v)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/backup/failure"
 )
@@ -64,6 +65,7 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 }
 
 func TestSoakEveryFlippedBitIsFound(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testFlippedBits(t, 650)
 }
@@ -115,6 +117,7 @@ func TestTruncatedIsFound(t *testing.T) {
 }
 
 func TestSoakTruncatedIsFound(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testTruncated(t, 50, 1)
 }

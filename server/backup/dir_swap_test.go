@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/backup/dirswap"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/sys/disk"
@@ -201,6 +202,7 @@ func TestRestoreSurvivesEveryCrash(t *testing.T) {
 }
 
 func TestSoakUndoSurvivesEveryCrash(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +36,7 @@ var discardLogger = slog.New(slog.DiscardHandler)
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "16")       // most tests wait for members; the command line overrides this
 	minio.DefaultRetryUnit = time.Millisecond // shorten the backoff: the tests check only the number of S3 retries
+	debug.SetGCPercent(400)                   // in-process members lack the minimum heap size of a real one
 	os.Exit(m.Run())
 }
 

@@ -2,8 +2,6 @@ package backup
 
 import (
 	"crypto/rand"
-	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -11,35 +9,18 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
-// mountSmallFS mounts a small file system.
-func mountSmallFS(t *testing.T, sizeKB string) string {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small file system")
-	}
-	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+sizeKB+"k"); err != nil {
-		t.Skipf("this machine lets nobody mount: %v", err)
-	}
-	t.Cleanup(func() {
-		if err := unix.Unmount(dir, 0); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
-}
-
 // A full destination is reported, and no files of the backup remain there.
 func TestFullDestination(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 200)
-	dest := mountSmallFS(t, "24")
+	dest := prereq.Tmpfs(t, 24<<10)
 	o := takeOptions(t, endpoint, "ns/b", dest)
 	o.Codec.Compression = CompressionNone
 	_, err := Take(t.Context(), o)
@@ -53,7 +34,7 @@ func TestFullDestination(t *testing.T) {
 func TestReadOnlyDestination(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 3)
-	dest := mountSmallFS(t, "4096")
+	dest := prereq.Tmpfs(t, 4096<<10)
 	take(t, endpoint, "b", dest, nil)
 	if err := unix.Mount("", dest, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
 		t.Fatal(err)
@@ -72,7 +53,7 @@ func TestNoSpace(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 200)
 	o := takeOptions(t, endpoint, "b", t.TempDir())
-	o.ScratchDir = mountSmallFS(t, "24")
+	o.ScratchDir = prereq.Tmpfs(t, 24<<10)
 	// Only a snapshot without metadata is copied to the scratch directory.
 	o.Connection.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)}
 	_, err := Take(t.Context(), o)
@@ -81,7 +62,7 @@ func TestNoSpace(t *testing.T) {
 	if _, err := Take(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
-	volume := mountSmallFS(t, "512")
+	volume := prereq.Tmpfs(t, 512<<10)
 	_, err = Restore(t.Context(), restoreOptions("b", o.Destination.URL, filepath.Join(volume, "data")))
 	wantReason(t, "a full volume", err, failure.NoSpace)
 	if left := listDir(t, volume); len(left) > 0 {
@@ -94,6 +75,7 @@ func TestNoSpace(t *testing.T) {
 
 // A restore whose data compresses worse in RocksDB than estimated fails with NoSpace, and leaves nothing behind.
 func TestSoakRestoreOutgrowsEstimate(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	if !rocksdb.IsCompiledIn {
 		t.Skip("built without RocksDB")
@@ -111,7 +93,7 @@ func TestSoakRestoreOutgrowsEstimate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	volume := mountSmallFS(t, fmt.Sprint(m.requiredRocksDBRestoreSpaceBytes()>>10+1024))
+	volume := prereq.Tmpfs(t, m.requiredRocksDBRestoreSpaceBytes()+1<<20)
 	o := restoreOptions("b", dest, filepath.Join(volume, "data"))
 	o.MemberConfig.StorageEngine = config.EngineRocksDB
 	_, err = Restore(t.Context(), o)

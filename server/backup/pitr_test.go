@@ -16,6 +16,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/backup/pitr"
@@ -45,9 +46,7 @@ func changeRandomly(t *testing.T, r *rand.Rand, c *clientv3.Client) {
 // Every recovery point is restored exactly, regardless of archiver restarts, base snapshots and compactions.
 func TestEachPointIsRestored(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r, dest := rand.New(rand.NewPCG(seed, 1)), t.TempDir()
+	r, dest := testseed.Rand(t), t.TempDir()
 	endpoint, client := startMember(t, 5)
 	clients := map[string]*clientv3.Client{"": client}
 	o := archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}})

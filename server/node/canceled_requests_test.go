@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/hack/test/prereq"
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -23,7 +25,10 @@ import (
 // response.
 func TestCancelingClients(t *testing.T) { testCancelingClients(t, 400*time.Millisecond) }
 
-func TestSoakCancelingClients(t *testing.T) { testCancelingClients(t, 2*time.Second) }
+func TestSoakCancelingClients(t *testing.T) {
+	prereq.Soak(t)
+	testCancelingClients(t, 2*time.Second)
+}
 
 func testCancelingClients(t *testing.T, duration time.Duration) {
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -35,11 +40,12 @@ func testCancelingClients(t *testing.T, duration time.Duration) {
 		createKeyspaces(t, nodes[0], "a")
 		ctx, stop := context.WithTimeout(t.Context(), duration)
 		defer stop()
+		seeds := testseed.Rand(t)
 		var working sync.WaitGroup
 		for i, n := range nodes {
 			for _, host := range []string{"127.0.0.1", "a." + keyspaceDomain} {
 				for worker := range 2 {
-					seed := rand.Uint64()
+					seed := seeds.Uint64()
 					working.Go(func() { cancelRandomly(ctx, t, n, host, seed) })
 					c := verifyingClient{t: t, conn: dialHost(t, n, host), name: fmt.Sprint("exact-", i, "-", worker)}
 					working.Go(func() { c.run(ctx) })

@@ -7,10 +7,13 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/mvcc/testutil"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 // etcd runs this test only against its embedded server, so the conformance suites do not include it.
 func TestSoakEtcdsCompactionHashTestPasses(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	n := startReady(t, defaultConfig(t))[0]
 	client := clientFor(t, n, "127.0.0.1")

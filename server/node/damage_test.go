@@ -14,13 +14,15 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"metastore.io/metastore/hack/test/prereq"
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 )
 
 var (
 	damageFlips = flag.Int("damage.flips", 12, "bits that TestDamage flips, one at a time")
-	damageSeed  = flag.Uint64("damage.seed", 0, "seed of the places; 0 takes a new one")
+	damageSeed  = flag.Uint64("damage.seed", 0, "seed of the places; 0 leaves it to TEST_SEED")
 )
 
 // TestDamage flips single bits at many random positions in real data directories. Each time, the member must
@@ -33,6 +35,7 @@ func TestDamage(t *testing.T) {
 }
 
 func TestSoakDamage(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testDamage(t, 60)
 }
@@ -40,7 +43,7 @@ func TestSoakDamage(t *testing.T) {
 func testDamage(t *testing.T, flips int) {
 	seed := *damageSeed
 	if seed == 0 {
-		seed = rand.Uint64()
+		seed = testseed.For(t)
 	}
 	t.Logf("replay with -damage.seed=%d -damage.flips=%d", seed, flips)
 	r := rand.New(rand.NewPCG(seed, 0))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/node/discovery"
@@ -121,6 +122,7 @@ func expectRevisions(t *testing.T, d *memdisk.FS, word string, want int64) (coun
 
 // The power fails at each disk operation of a start that forces a new cluster, and the member is forced again.
 func TestSoakForceBumpsRevisionsOnceDespitePowerFailures(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	self := state.Member{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}
 	joined := state.Entry{Index: 3, Term: 1, MemberChange: &state.MemberChange{Kind: state.AddVoter, Member: self}}
@@ -264,6 +266,7 @@ const missedID = state.KeyspaceID(engine.FirstKeyspacePrefix) + 16
 // another group. A keyspace that only the other group knows is kept, and no new keyspace gets its ID or its
 // data. The test simulates a power failure at each disk operation of the start.
 func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	for _, level := range []state.FeatureLevel{state.FeatureLevelRaftGroups, state.MaxSupportedFeatureLevel} {
 		base := oneThatMissedAKeyspace(t, level)

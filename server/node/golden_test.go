@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -249,6 +250,7 @@ func TestGolden(t *testing.T) {
 }
 
 func TestSoakGolden(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testGoldenDirs(t, func(version, kind string) bool { return !isGoldenSample(version, kind) })
 }

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/state"
@@ -47,6 +48,7 @@ func TestQuotaCoversAllGroups(t *testing.T) {
 
 // TestSoakQuotaCoversAllGroups runs three members, each of which may raise the alarm.
 func TestSoakQuotaCoversAllGroups(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testQuotaCoversAllGroups(t, engineConfigs)
 }

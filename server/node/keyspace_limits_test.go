@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,47 +86,78 @@ func until(t *testing.T, what string, try func() bool) {
 	}
 }
 
-// Requests beyond the rate limit are delayed.
+// Requests beyond the rate limit are delayed, and refused once too many wait. Other keyspaces are not affected.
 func TestRequestRate(t *testing.T) {
+	t.Parallel()
 	n := startWithKeyspaces(t, "a", "b")
+	a, b := clientFor(t, n, "a."+keyspaceDomain), clientFor(t, n, "b."+keyspaceDomain)
 	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(40)})
-	for host, slow := range map[string]bool{"a": true, "b": false} {
-		c, begin := clientFor(t, n, host+"."+keyspaceDomain), time.Now()
-		for i := range 20 {
-			if _, err := c.Put(t.Context(), "k", fmt.Sprint(i)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if took := time.Since(begin); slow != (took > 400*time.Millisecond) && (slow || took > 5*time.Second) {
-			t.Errorf("20 puts in %s took %s", host, took)
+	begin := time.Now()
+	for i := range 20 {
+		if _, err := a.Put(t.Context(), "k", fmt.Sprint(i)); err != nil {
+			t.Fatal(err)
 		}
 	}
+	if took := time.Since(begin); took < 400*time.Millisecond { // a busy machine only makes them slower
+		t.Errorf("20 puts at 40 per second took %s", took)
+	}
+
+	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(1)})
+	if refused := countRefusedPuts(t, a); refused == 0 {
+		t.Error("the limited keyspace accepted a flood of puts")
+	}
+	if refused := countRefusedPuts(t, b); refused > 0 {
+		t.Errorf("another keyspace refused %d puts", refused)
+	}
+}
+
+// countRefusedPuts sends 100 puts concurrently, and returns how many the rate limiter refused.
+func countRefusedPuts(t *testing.T, c *clientv3.Client) int64 {
+	var refused atomic.Int64
+	var running sync.WaitGroup
+	for range 100 {
+		running.Go(func() {
+			switch _, err := c.Put(t.Context(), "k", "v"); {
+			case errors.Is(err, rpctypes.ErrTooManyRequests):
+				refused.Add(1)
+			case err != nil:
+				t.Error(err)
+			}
+		})
+	}
+	running.Wait()
+	return refused.Load()
 }
 
 // After too many large responses, lists are delayed but other requests are not.
 func TestLargeResponsesAreRateLimited(t *testing.T) {
+	t.Parallel()
 	n := startWithKeyspaces(t, "a")
-	const rate, value = 100, 1 << 20 // The burst is 3,000 units of 4 KiB, or 11.7 responses of 1 MiB.
 	a, ctx := clientFor(t, n, "a."+keyspaceDomain), t.Context()
-	if _, err := a.Put(ctx, "k", strings.Repeat("v", value)); err != nil {
+	if _, err := a.Put(ctx, "k", strings.Repeat("v", 1<<20)); err != nil {
 		t.Fatal(err)
 	}
-	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(rate)})
-	begin, lists := time.Now(), 0
-	took := time.Duration(0)
-	for took < 2*time.Second { // Repeat until the rate limiter delays a list request.
-		before := time.Now()
-		if _, err := a.Get(ctx, "k", clientv3.WithPrefix()); err != nil {
-			t.Fatal(err)
-		}
-		took, lists = time.Since(before), lists+1
-		before = time.Now()
-		if _, err := a.Get(ctx, "k2"); err != nil || time.Since(before) > 2*time.Second {
-			t.Errorf("a key took %v after %d lists: %v", time.Since(before), lists, err)
+	// At this rate, one response of 1 MiB causes the longest delay, 30 seconds.
+	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(4)})
+	if _, err := a.Get(ctx, "k", clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+
+	listCtx, cancelList := context.WithCancel(ctx)
+	defer cancelList()
+	listed := make(chan error, 1)
+	go func() {
+		_, err := a.Get(listCtx, "k", clientv3.WithPrefix())
+		listed <- err
+	}()
+	for range 5 {
+		if _, err := a.Get(ctx, "k2"); err != nil {
+			t.Errorf("get a key while a list waits: %v", err)
 		}
 	}
-	if lists < 12 {
-		t.Errorf("list %d waits already, after %v", lists, time.Since(begin))
+	cancelList()
+	if err := <-listed; !errors.Is(err, context.Canceled) {
+		t.Errorf("the list did not wait until it was canceled: %v", err)
 	}
 }
 

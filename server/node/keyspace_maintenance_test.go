@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/state"
@@ -80,6 +81,7 @@ func TestMembersCompareKeyspaces(t *testing.T) {
 
 // The initial corruption check waits only once for an unresponsive peer, not once per keyspace.
 func TestSoakUnresponsivePeerDelaysStartOnce(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	configs := threeConfigs(t)
 	nodes := startReady(t, configs...)

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 // delayProxy forwards connections to a host and delays all data in both directions.
@@ -49,6 +51,7 @@ func delayProxy(t *testing.T, host string, delay time.Duration) url.URL {
 // The last member of a new cluster starts after the others have elected a leader. It is admitted even if the
 // round-trip time between members exceeds 200 ms.
 func TestSoakLateFirstStartWithHighLatency(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	configs := threeConfigs(t)
 	initial := ""

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -28,6 +29,7 @@ import (
 // TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "12") // The tests mostly wait, so run many at once. The command line overrides this.
+	debug.SetGCPercent(400)             // in-process members lack the minimum heap size of a real one
 	goleak.VerifyTestMain(m)
 }
 

@@ -10,33 +10,22 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sys/unix"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// smallVolume mounts a volume of 256 MiB.
-func smallVolume(t *testing.T) string {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small volume")
-	}
-	volume := t.TempDir()
-	if err := unix.Mount("tmpfs", volume, "tmpfs", 0, "size=256m"); err != nil {
-		t.Skipf("this machine lets nobody mount: %v", err)
-	}
-	t.Cleanup(func() { _ = unix.Unmount(volume, unix.MNT_DETACH) })
-	return volume
-}
+const smallVolumeBytes = 256 << 20
 
 // TestSoakSmallVolumeWithGroups fills the keyspaces of three groups at the same time. The member
 // refuses puts before its volume is full, and never stops.
 func TestSoakSmallVolumeWithGroups(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
-		volume := smallVolume(t)
+		volume := prereq.Tmpfs(t, smallVolumeBytes)
 		c := singleMemberConfig(engine, filepath.Join(volume, "data"))
 		c.SnapshotCount, c.SnapshotCatchUpEntries = config.Default().SnapshotCount, config.Default().SnapshotCatchUpEntries
 		n := startReady(t, c)[0]
@@ -102,9 +91,10 @@ func freeSpaceAndDisarm(t *testing.T, n *Node) {
 // Something else has filled the volume while the member was stopped. Startup removes spare WAL files, which
 // frees some space.
 func TestSoakStartOnFullVolume(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
-		volume := smallVolume(t)
+		volume := prereq.Tmpfs(t, smallVolumeBytes)
 		c := singleMemberConfig(engine, filepath.Join(volume, "data"))
 		n := startReady(t, c)[0]
 		client := clientOf(t, n.servers.ClientAddress().String())

@@ -16,12 +16,14 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
 // A stalled client blocks neither compaction, defragmentation nor shutdown, and still gets the state
 // from the time of its request.
 func TestSoakStalledSnapshotBlocksNothing(t *testing.T) {
+	prereq.Soak(t)
 	eachEngine(t, func(t *testing.T, engine string) {
 		const keys = 8
 		c := defaultConfig(t)

@@ -27,6 +27,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/rpc/authz"
 	"metastore.io/metastore/server/store/watch"
 )
@@ -93,7 +94,10 @@ func dial(t *testing.T, addr string, opts ...grpc.DialOption) *grpc.ClientConn {
 // Several users send random requests. Every response and error must match a real etcd.
 func TestSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 31, 2000) }
 
-func TestSoakSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 32, 5000) }
+func TestSoakSameAuthAsEtcd(t *testing.T) {
+	prereq.Soak(t)
+	testSameAuthAsEtcd(t, 32, 5000)
+}
 
 func testSameAuthAsEtcd(t *testing.T, seed int64, steps int) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the timeout is long because the race detector is slow

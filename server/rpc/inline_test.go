@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/grpcserver"
@@ -30,7 +31,10 @@ import (
 // level does not affect whether they start inline.
 func TestInlineMatchesRegularHandlers(t *testing.T) { testInlineCallsAsOthers(t, 1, 800) }
 
-func TestSoakInlineCallsAsOthers(t *testing.T) { testInlineCallsAsOthers(t, 2, 3000) }
+func TestSoakInlineCallsAsOthers(t *testing.T) {
+	prereq.Soak(t)
+	testInlineCallsAsOthers(t, 2, 3000)
+}
 
 func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 	rng := rand.New(rand.NewPCG(seed, 2))

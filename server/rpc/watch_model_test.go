@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -9,14 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
-
-var watchSeed = flag.Uint64("watch-seed", 0, "seed of TestWatchModel; 0 takes the time")
 
 // modelKeys is the number of keys in the test. It is large enough that deletes are written in several steps,
 // and that watch responses are fragmented.
@@ -26,12 +24,7 @@ const modelKeys = 5000
 // a real store, with large deletes, lease revocations, transactions and compactions. Each response must
 // have exactly the events that a model has between the previous response and its own revision.
 func TestWatchModel(t *testing.T) {
-	seed := *watchSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Logf("reproduce with -watch-seed=%d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := testseed.Rand(t)
 	s := serve(t, Options{MaxRequestBytes: 32 << 10}, watch.Options{
 		MaxOutboxEvents: 1 << rng.IntN(13), MaxReplayStepBytes: 1 << (10 + rng.IntN(8)),
 		MaxHistoryReaders: 1 + rng.IntN(2), ProgressNotifyInterval: time.Millisecond,

@@ -11,6 +11,7 @@ import (
 	"github.com/go-logr/logr"
 	ctrl "sigs.k8s.io/controller-runtime"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/hack/test/userenv"
 )
 
@@ -18,6 +19,9 @@ import (
 var binaryDir string
 
 func TestMain(m *testing.M) {
+	if prereq.SkipPackage("test-install") {
+		return
+	}
 	userenv.Clear()
 	ctrl.SetLogger(logr.Discard())
 	var err error

@@ -33,7 +33,7 @@ func openBrowser(t *testing.T, url string) *browser {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
 	if err != nil {
-		t.Fatalf("%v: `make test-install` installs it", err)
+		t.Fatalf("%v: `make test-artifacts` installs it", err)
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WSURLReadTimeout(2*time.Minute),
 		chromedp.WindowSize(1100, 800), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true),

@@ -15,6 +15,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 const (
@@ -25,19 +27,7 @@ const (
 // cachePath returns the path of a file that make builds into the cache.
 func cachePath(t *testing.T, path ...string) string {
 	t.Helper()
-	dir := os.Getenv("METASTORE_CACHE")
-	if dir == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			t.Fatal(err)
-		}
-		dir = filepath.Join(home, ".cache", "metastore")
-	}
-	file := filepath.Join(append([]string{dir}, path...)...)
-	if _, err := os.Stat(file); err != nil {
-		t.Fatalf("%s is not there: `make test` gets it", file)
-	}
-	return file
+	return prereq.Tool(t, "test-install", path...)
 }
 
 func helm(t *testing.T, arguments ...string) (string, error) {

@@ -20,13 +20,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/operator/resources"
 )
 
-var (
-	mutatorSeed   = flag.Uint64("others.seed", 0, "random seed of the competing writer; 0 picks a new one for each run")
-	mutatorRounds = flag.Int("others.rounds", 10, "number of changes that the competing writer makes")
-)
+var mutatorRounds = flag.Int("others.rounds", 10, "number of changes that the competing writer makes")
 
 // maxOperatorWrites is the maximum number of times that the operator may change an object after one external
 // change and one spec change.
@@ -208,12 +206,7 @@ type fieldMutator struct {
 
 // newFieldMutator creates a fieldMutator and reports the seed that reproduces its changes.
 func newFieldMutator(f *fixture) *fieldMutator {
-	seed := *mutatorSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	AddReportEntry("seed", fmt.Sprintf("-others.seed=%d", seed), ReportEntryVisibilityAlways)
-	return &fieldMutator{f: f, random: rand.New(rand.NewPCG(seed, 1))}
+	return &fieldMutator{f: f, random: testseed.Rand(GinkgoTB())}
 }
 
 type ownedObject struct {

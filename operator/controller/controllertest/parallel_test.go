@@ -1,6 +1,7 @@
 package controllertest
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 const (
@@ -32,7 +35,8 @@ func runProcesses(t *testing.T, count, labelFilter string) {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "run", "github.com/onsi/ginkgo/v2/ginkgo", "--no-color",
+	cmd := exec.CommandContext(t.Context(), "go", "run", "-tags", "netgo,osusergo", "github.com/onsi/ginkgo/v2/ginkgo",
+		"--no-color", fmt.Sprint("--seed=", testseed.For(t)>>1), // the seed determines the order of the specs
 		"--timeout="+suiteTimeout(t, 24*time.Hour).String(), "--procs="+count, "--label-filter="+labelFilter,
 		os.Args[0], "--", "-test.run=^Test(Soak)?Controller$")
 	// The API server spends much of its time in garbage collection, and memory is plentiful. With several

@@ -28,6 +28,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 var (
@@ -81,6 +82,7 @@ func TestController(t *testing.T) {
 
 // TestSoakController runs the specs that are not labeled with happyPath.
 func TestSoakController(t *testing.T) {
+	prereq.Soak(t)
 	selected.soak = true
 	t.Parallel()
 	if selected.mainPath {
@@ -95,9 +97,7 @@ func TestSoakController(t *testing.T) {
 // share one API server; each process has its own node, and each spec its own namespace. Ginkgo's
 // flags apply only to runs without SPEC_PROCESSES; -ginkgo.focus searches all specs.
 func runSpecs(t *testing.T, labelFilter string) {
-	if os.Getenv("KUBEBUILDER_ASSETS") == "" {
-		t.Fatal("KUBEBUILDER_ASSETS must name the directory with etcd, kube-apiserver and kube-controller-manager (make test sets it)")
-	}
+	prereq.KubeBinary(t, "test", "kube-controller-manager")
 	if dir := os.Getenv(envSpecDir); dir != "" {
 		if err := os.Chdir(dir); err != nil { // t.Chdir cannot be used in parallel tests
 			t.Fatal(err)

@@ -2,13 +2,13 @@ package backup
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 // scheduleSim simulates a schedule under a clock that the test advances.
@@ -334,9 +334,7 @@ func TestFailedBackupsAreBounded(t *testing.T) {
 // TestLastGoodBackupIsKept runs schedules with random retention, failures and clock jumps. Once a backup has
 // completed, a complete backup must always exist.
 func TestLastGoodBackupIsKept(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := testseed.Rand(t)
 	for range 200 {
 		c := newScheduleSim(t, fmt.Sprintf("%d */%d * * *", random.IntN(60), 1+random.IntN(12)), "America/New_York", "2026-10-01T00:00:00Z")
 		c.w.Retention = &RetentionPolicy{

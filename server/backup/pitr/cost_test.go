@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/backup/codec"
 )
 
@@ -46,6 +47,7 @@ var (
 )
 
 func TestSoakArchiveCost(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	young, _, youngRestore := archiveCost(t, 1, 0, *costInterval)
 	old, restart, oldRestore := archiveCost(t, *costDays, 0, *costInterval)

@@ -1,11 +1,11 @@
 package pitr
 
 import (
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/backup/failure"
 )
 
@@ -39,9 +39,7 @@ func lastPointsWith(timeline []observed, revision int64) (times []time.Time) {
 // Searches skip most of an archive, and must return the same result as a scan of every record.
 func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r, m := rand.New(rand.NewPCG(seed, 1)), newModel(t, 1000*time.Hour, 12*time.Minute)
+	r, m := testseed.Rand(t), newModel(t, 1000*time.Hour, 12*time.Minute)
 	m.segmentsPerPack = 1 + r.IntN(5)
 	timelines, lives, origin := map[string][]observed{}, map[string]int{}, uint32(1)
 	for range 200 {

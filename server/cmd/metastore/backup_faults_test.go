@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
@@ -102,6 +103,7 @@ func (p *backupProcess) result(t *testing.T) (r backupResult, code int) {
 
 // If a member is killed during its snapshot, the backup continues with another member.
 func TestSoakBackupSurvivesLostMember(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	takeWithLostMember(t, 8<<20, "--to", t.TempDir())
 }
@@ -137,6 +139,7 @@ func takeWithLostMember(t *testing.T, size int, to ...string) {
 // A compaction happens while a member sends its snapshot. The backup either has the hash from before the
 // compaction, or is retaken.
 func TestSoakBackupOfCompactedMember(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
 	m.Start()
@@ -191,6 +194,7 @@ func TestBackupStops(t *testing.T) {
 // Restores are killed at various points. A later restore completes the work, and the old data directory is
 // kept until then.
 func TestSoakBackupRestoreKilled(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
 	m.Start()

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/test/system/member"
@@ -69,6 +70,7 @@ func summarizeKeyspace(t *testing.T, name string, m *member.Member) string {
 // A backup of a whole cluster restores all keyspaces on every member of a new cluster. A backup with a
 // corrupt keyspace is rejected.
 func TestSoakBackupRestoresKeyspaces(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		m := member.StartCluster(t, engine, 1, keyspaceFlag)[0]
@@ -143,6 +145,7 @@ func wantKeyspacesWritable(t *testing.T, members []*member.Member) {
 // A member without a quorum can still be backed up, including all keyspaces. Such a backup is not guaranteed
 // to contain all acknowledged writes.
 func TestSoakBackupWithoutQuorum(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	members := member.StartCluster(t, member.StorageEngines()[0], 2, keyspaceFlag)
 	mustKeyspace(t, members[0], "create", "tenant")
@@ -165,6 +168,7 @@ func TestSoakBackupWithoutQuorum(t *testing.T) {
 
 // The CA bundles together exceed gRPC's default receive limit.
 func TestSoakLargeCABundlesAreListedAndBackedUp(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	const count = 66
 	ca, err := os.ReadFile(filepath.Join(member.WriteCerts(t), "ca.pem"))

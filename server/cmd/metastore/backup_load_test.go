@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/test/system/member"
@@ -185,6 +186,7 @@ func stallingRelay(t *testing.T, to string, passedBytes int64) string {
 
 // A killed load leaves the keyspace unchanged, and can be retried immediately.
 func TestSoakKilledLoadIsRepeated(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	m, own, admin := startWithAddress(t, member.StorageEngines()[0])
 	c := member.Connect(t, m)

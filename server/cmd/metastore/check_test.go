@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
 	"metastore.io/metastore/server/tools/check"
@@ -43,6 +44,7 @@ func mustCheck(m *member.Member, args ...string) (r check.Report) {
 // Members that are killed under load leave intact data directories with equal hashes, and report the same
 // hash after a restart. One member received its state as a snapshot.
 func TestSoakCheckAfterKill(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -45,6 +46,7 @@ func TestDashboardWithTLSAndUsers(t *testing.T) {
 
 // The dashboard authenticates at another member after its member has stopped and its token has expired.
 func TestSoakDashboardOutlivesItsMember(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	members := member.StartCluster(t, config.EngineMemory, 3, "--bcrypt-cost=4")
 	member.EnableAuth(t, member.Connect(t, members...))

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -175,6 +176,7 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 
 // Discovery succeeds even if every DNS response is slow, as when the first name server is down.
 func TestSoakSlowDNS(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	members := member.NewCluster(t, member.StorageEngines()[0], 3)
 	dns := startDNS(t, "", members, 3500*time.Millisecond)

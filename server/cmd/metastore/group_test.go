@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/test/system/member"
@@ -81,6 +82,7 @@ func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...s
 
 // etcdctl behaves in a keyspace of any group as it does against etcd. The keyspace has its own users.
 func TestSoakEtcdctlInGroups(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	members := member.StartCluster(t, member.StorageEngines()[0], 3, "--keyspace-domain=test", "--bcrypt-cost=4")
 	dns := startDNS(t, "", members, 0) // the server resolves host0.test, host1.test and so on
@@ -115,6 +117,7 @@ func TestSoakEtcdctlInGroups(t *testing.T) {
 // Every member serves the keyspaces of all groups, and they can be copied, exported, deleted and restored
 // from a backup.
 func TestSoakKeyspacesInGroups(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	member.RunForEachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, keyspaceFlag)

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -308,6 +309,7 @@ func TestSnapshotStartsEtcd(t *testing.T) {
 }
 
 func TestSoakSnapshotStartsEtcd(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testSnapshotStartsEtcd(t, soakRoundTripKeys)
 }
@@ -344,6 +346,7 @@ func testSnapshotStartsEtcd(t *testing.T, keys int) {
 
 // A snapshot of a real etcd restores to a three-member cluster, with and without a revision bump.
 func TestSoakSnapshotOfEtcdRestores(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	etcd := startEtcd(t, t.TempDir(), freeport.On("127.0.0.1"))
 	d := fill(t, etcd.client3, soakRoundTripKeys)

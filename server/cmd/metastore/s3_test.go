@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/server/test/objectstore"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -37,7 +38,7 @@ const s3Secret = "secret-key-of-the-tests"
 // startS3 starts a server with one bucket, "backups".
 func startS3(t *testing.T) *s3Server {
 	t.Helper()
-	program := member.HelperBinaryPath(t, "../../../hack/test/s3server", "github.com/versity/versitygw/cmd/versitygw")
+	program := objectstore.ToolPath(t, "versitygw")
 	certs := member.WriteCerts(t, "s3")
 	s := &s3Server{
 		t: t, address: freeport.On("127.0.0.1"), out: &member.Output{}, folder: t.TempDir(), certs: certs, accessKey: "tests",

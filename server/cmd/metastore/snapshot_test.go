@@ -23,6 +23,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
@@ -230,6 +231,7 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 
 // A member restored from different data than its peers does not join them, and logs why.
 func TestSoakRestoredFromDifferentData(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	packed := filepath.Join("testdata", "etcd-v3.6.16.db.gz")
 	file := unpack(t, packed)

@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
@@ -158,7 +159,10 @@ func TestRotateClientCA(t *testing.T) {
 // No write fails during the rotation steps in docs/operate/keyspaces.md.
 func TestRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 1) }
 
-func TestSoakRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 3) }
+func TestSoakRotateWhileClientsWrite(t *testing.T) {
+	prereq.Soak(t)
+	testRotateWhileClientsWrite(t, 3)
+}
 
 func testRotateWhileClientsWrite(t *testing.T, changes int) {
 	r := newRotation(t)

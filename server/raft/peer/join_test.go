@@ -5,12 +5,19 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
 // A joining member does not wait for a peer that never responds.
 func TestFetchClusterAsksAllAtOnce(t *testing.T) {
-	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		select {
+		case <-r.Context().Done():
+		case <-time.After(time.Minute):
+			t.Error("the request to the silent peer was not canceled")
+		}
+	}))
 	defer silent.Close()
 	good := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if err := json.NewEncoder(w).Encode(ClusterInfo{ClusterID: "7"}); err != nil {
@@ -18,9 +25,11 @@ func TestFetchClusterAsksAllAtOnce(t *testing.T) {
 		}
 	}))
 	defer good.Close()
-	began := time.Now()
-	info, err := FetchCluster(t.Context(), Dialer{}, []string{silent.URL, good.URL})
-	if took := time.Since(began); err != nil || info.ClusterID != "7" || took >= memberListTimeout {
-		t.Errorf("%+v, %v after %v", info, err, took)
-	}
+	// The bubble's clock does not advance while a goroutine waits for a socket, so no timeout ends that request.
+	synctest.Test(t, func(t *testing.T) {
+		info, err := FetchCluster(t.Context(), Dialer{}, []string{silent.URL, good.URL})
+		if err != nil || info.ClusterID != "7" {
+			t.Errorf("%+v, %v", info, err)
+		}
+	})
 }

@@ -61,14 +61,15 @@ func TestURLChangeToUnreachableAddress(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	a.setPeers(b)
 	waitFor(t, "the connection", func() bool { return !a.ConnectedSince(2).IsZero() })
+	if a.urlSwitchTimeout >= time.Second {
+		t.Errorf("the old URLs are used for %s, which is not within the default election timeout", a.urlSwitchTimeout)
+	}
 	began := time.Now()
 	a.SetPeers(map[uint64][]string{2: {"http://127.0.0.1:1"}})
-	if a.ConnectedSince(2).IsZero() {
-		t.Error("the connection was given up at once")
-	}
+	// The old connection is healthy, so only urlSwitchTimeout can close it.
 	waitFor(t, "the loss", func() bool { return a.ConnectedSince(2).IsZero() })
-	if took := time.Since(began); took > 4*urlSwitchTimeout {
-		t.Errorf("it took %s", took)
+	if took := time.Since(began); took < a.urlSwitchTimeout {
+		t.Errorf("the connection was given up after only %s", took)
 	}
 	a.setPeers(b)
 	waitFor(t, "the way back", func() bool { return !a.ConnectedSince(2).IsZero() })

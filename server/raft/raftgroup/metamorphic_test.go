@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/memory"
 	"metastore.io/metastore/server/store/engine/rocksdb"
@@ -19,7 +20,7 @@ import (
 
 var (
 	metamorphicOps  = flag.Int("metamorphic.ops", 20_000, "operations of TestMetamorphic")
-	metamorphicSeed = flag.Uint64("metamorphic.seed", 0, "its seed; 0 is a new one")
+	metamorphicSeed = flag.Uint64("metamorphic.seed", 0, "its seed; 0 leaves it to TEST_SEED")
 )
 
 // metamorphicGroup returns the group that a run simulates: either the first, which has the catalog, or
@@ -38,7 +39,7 @@ func metamorphicGroup(seed uint64) state.GroupID {
 func TestMetamorphic(t *testing.T) {
 	seed := *metamorphicSeed
 	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
+		seed = testseed.For(t)
 	}
 	t.Logf("-metamorphic.seed=%d repeats this run", seed)
 	r := newMetamorphic(t, seed)

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
@@ -66,7 +67,10 @@ type crashRun struct {
 
 func TestCrashes(t *testing.T) { testCrashes(t, 0, 10) }
 
-func TestSoakCrashes(t *testing.T) { testCrashes(t, 10, 40) }
+func TestSoakCrashes(t *testing.T) {
+	prereq.Soak(t)
+	testCrashes(t, 10, 40)
+}
 
 func testCrashes(t *testing.T, firstSeed, endSeed uint64) {
 	const steps = 300

@@ -40,3 +40,16 @@ func TestSmallAndLargeRequestsShareTheRate(t *testing.T) {
 		})
 	}
 }
+
+func TestListsAreDelayedOnlyAfterTheBurst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// The burst is 3,000 tokens of 4 KiB, or 11.7 responses of 1 MiB.
+		p := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 100}}, 0, nil)
+		for responses := 1; responses <= 12; responses++ {
+			p.ChargeResponseBytes(1 << 20)
+			if delay := p.RangeThrottleDelay(); (delay > 0) != (responses == 12) {
+				t.Errorf("after %d responses, a list waits for %s", responses, delay)
+			}
+		}
+	})
+}

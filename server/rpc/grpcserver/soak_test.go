@@ -20,21 +20,16 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
-var (
-	clumsyClients = flag.Int("clumsy.clients", 200, "number of clumsy clients, of which eight run at a time")
-	clumsySeed    = flag.Uint64("clumsy.seed", 0, "seed of the clumsy clients; 0: a new one for each run")
-)
+var clumsyClients = flag.Int("clumsy.clients", 200, "number of clumsy clients, of which eight run at a time")
 
 // Clumsy clients are slow, reset streams, ping, half-close connections or send bursts. Other clients must
 // still get all responses, and the server must free everything that the clumsy ones used.
 func TestClumsyClients(t *testing.T) {
-	seed := *clumsySeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Logf("-clumsy.seed=%d", seed)
+	seed := testseed.For(t)
 	// Pretend to use TLS, which disables the limit on client pings.
 	r := startWith(t, func(o *Options) { o.Credentials = secure{o.Credentials} })
 	go func() {

@@ -140,10 +140,14 @@ func TestCancelAndDeadline(t *testing.T) {
 		if err := <-r.left; !errors.Is(err, context.Canceled) {
 			t.Errorf("the handler of a canceled call heard %v", err)
 		}
-		brief, cancel := context.WithTimeout(ctx, 500*time.Millisecond) // enough time for the handler to start
-		defer cancel()
-		if _, err := kv.Compact(brief, &pb.CompactionRequest{}); status.Code(err) != codes.DeadlineExceeded {
-			t.Errorf("deadline: %v", err)
+		// On a busy machine, a deadline may pass before the handler starts.
+		for timeout := 20 * time.Millisecond; len(r.entered) == 0; timeout *= 2 {
+			brief, cancel := context.WithTimeout(ctx, timeout)
+			_, err := kv.Compact(brief, &pb.CompactionRequest{})
+			cancel()
+			if status.Code(err) != codes.DeadlineExceeded || ctx.Err() != nil {
+				t.Fatalf("a deadline in %s: %v", timeout, err)
+			}
 		}
 		<-r.left
 	})

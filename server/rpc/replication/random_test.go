@@ -7,11 +7,13 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/rpc/replication"
 )
 
@@ -29,6 +31,7 @@ const (
 
 func TestMain(m *testing.M) {
 	replication.ShortenIntervals()
+	debug.SetGCPercent(400) // in-process members lack the minimum heap size of a real one
 	os.Exit(m.Run())
 }
 
@@ -43,7 +46,10 @@ func TestMain(m *testing.M) {
 // A seed determines the steps, but not their timing, so a replay may need several runs to fail.
 func TestRandomStandby(t *testing.T) { runSeeds(t, *firstSeed, *seedCount) }
 
-func TestSoakRandomStandby(t *testing.T) { runSeeds(t, 100, 24) }
+func TestSoakRandomStandby(t *testing.T) {
+	prereq.Soak(t)
+	runSeeds(t, 100, 24)
+}
 
 func runSeeds(t *testing.T, first, count uint64) {
 	var running sync.WaitGroup

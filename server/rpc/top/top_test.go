@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/state"
 )
@@ -43,8 +43,8 @@ func sampleDuring(t *testing.T, c *Collector, cluster Cluster, keyspace string, 
 func TestFloodKeepsTablesBoundedAndHeavyHitters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const flood = 30_000
-		c, seed := new(Collector), rand.Uint64()
-		random := rand.New(rand.NewPCG(seed, 0))
+		c := new(Collector)
+		random := testseed.Rand(t)
 		r := sampleDuring(t, c, alone, "", func() {
 			tables := (*c.running.Load())[0].tables
 			for i := range flood {
@@ -59,7 +59,7 @@ func TestFloodKeepsTablesBoundedAndHeavyHitters(t *testing.T) {
 						Load{Requests: 1, SentBytes: 500_000})
 				}
 				if n := max(len(tables.Prefixes), len(tables.Clients)); n > maxTableRows {
-					t.Errorf("seed %d: a table has %d rows", seed, n)
+					t.Errorf("a table has %d rows", n)
 					return
 				}
 			}
@@ -74,11 +74,11 @@ func TestFloodKeepsTablesBoundedAndHeavyHitters(t *testing.T) {
 		}
 		for name, n := range want {
 			if got[name] > n || got[name] < n-n/100 {
-				t.Errorf("seed %d: %s has %d requests, want %d; all rows: %v", seed, name, got[name], n, got)
+				t.Errorf("%s has %d requests, want %d; all rows: %v", name, got[name], n, got)
 			}
 		}
 		if r.Total.Requests != flood+flood/20+1 || len(r.Clients) > defaultLimit {
-			t.Errorf("seed %d: %v", seed, r)
+			t.Errorf("got %v", r)
 		}
 	})
 }

@@ -2,7 +2,6 @@ package changefeed
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/engine/memory"
 	"metastore.io/metastore/server/store/state"
@@ -115,9 +115,7 @@ func newContents(t *testing.T) *Replayer {
 
 // Base snapshots and revisions arrive in many small chunks while the keys change. Rows spill to files.
 func TestContentsFollowAChangingStore(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r, m, c := rand.New(rand.NewPCG(seed, 1)), newMember(t), newContents(t)
+	r, m, c := testseed.Rand(t), newMember(t), newContents(t)
 	c.keySorter.maxBufferBytes, c.revisionSorter.maxBufferBytes = 2000, 2000
 	key := func() string { return fmt.Sprintf("k%03d", r.IntN(200)) }
 	for range 200 {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -18,6 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -71,9 +71,7 @@ func (f *feed) response() *metastorepb.ChangesResponse {
 
 // The rows and their order depend on the changes alone, and not on how the sort splits them into runs.
 func TestContentsMatchAMap(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r, f := rand.New(rand.NewPCG(seed, 1)), newFeed(t)
+	r, f := testseed.Rand(t), newFeed(t)
 	all := []*Replayer{
 		f.open(ReplayerOptions{}, sortBufferBytes), f.open(ReplayerOptions{}, 1500), f.open(ReplayerOptions{TrackSizesOnly: true}, 1500),
 	}

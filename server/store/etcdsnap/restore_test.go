@@ -16,6 +16,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/mvcc"
@@ -163,6 +164,7 @@ func TestBadFiles(t *testing.T) {
 // A key larger than 64 MiB, or with millions of revisions, does not fit in an index checkpoint. A snapshot
 // with such a key can still be restored, and later keys are still detached from missing leases.
 func TestSoakKeyTooLongForCheckpoint(t *testing.T) {
+	prereq.Soak(t)
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 		for i, key := range [][]byte{make([]byte, 65<<20), []byte("leased")} {
 			row, err := proto.Marshal(&mvccpb.KeyValue{

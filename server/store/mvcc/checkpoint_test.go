@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 )
 
@@ -74,7 +75,10 @@ func imageOf(t testing.TB, s *Store) []byte {
 // changes.
 func TestCheckpoint(t *testing.T) { testImage(t, 0, 5) }
 
-func TestSoakCheckpoint(t *testing.T) { testImage(t, 5, 40) }
+func TestSoakCheckpoint(t *testing.T) {
+	prereq.Soak(t)
+	testImage(t, 5, 40)
+}
 
 func testImage(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
@@ -206,7 +210,10 @@ func (f *changingFile) WriteAt(b []byte, at int64) (int, error) {
 // changes.
 func TestCheckpointDuringWrites(t *testing.T) { testImageOfAChangingStore(t, 0, 2) }
 
-func TestSoakCheckpointDuringWrites(t *testing.T) { testImageOfAChangingStore(t, 2, 20) }
+func TestSoakCheckpointDuringWrites(t *testing.T) {
+	prereq.Soak(t)
+	testImageOfAChangingStore(t, 2, 20)
+}
 
 func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {

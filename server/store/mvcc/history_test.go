@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
@@ -94,29 +93,18 @@ func TestLargeRevisions(t *testing.T) {
 	}
 }
 
-// The time to load the previous values of a revision grows linearly with the number of its events, even if
-// the values exceed the size limit of one History call.
+// Loading the previous values of a revision takes linear time, even if they exceed the size limit of one History
+// call: the remaining rows are not searched for the end of the revision after each step.
 func TestPreviousValuesOfManyEvents(t *testing.T) {
-	const events = 400_000
-	s := openStore(t, openEngine(t, t.TempDir()))
-	slots := make([]eventWithKV, events)
-	fastest := func(maxBytes int) time.Duration {
-		best := time.Hour
-		for range 5 {
-			h := historyReader{
-				store: s, filter: HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, rows: make([]historyRow, events),
-				maxBytes: maxBytes, maxRevisionBytes: NoRevisionSizeLimit,
-			}
-			begin := time.Now()
-			if err := h.loadPrevValues(slots); err != nil || len(h.rows) != events {
-				t.Fatalf("%d of %d events are left, %v", len(h.rows), events, err)
-			}
-			best = min(best, time.Since(begin))
-		}
-		return best
+	const events = 4 * maxKeysPerLock
+	h := historyReader{
+		store:            openStore(t, openEngine(t, t.TempDir())),
+		filter:           HistoryFilter{NeedsPrevKV: PrevKVForAllKeys},
+		rows:             make([]historyRow, events),
+		maxRevisionBytes: NoRevisionSizeLimit,
 	}
-	within, beyond := fastest(NoRevisionSizeLimit), fastest(0)
-	if beyond > 20*within {
-		t.Errorf("%d events took %v in one step, and %v beyond a step", events, within, beyond)
+	h.rows[events-2].revision.Main++ // only a search would notice this row, and take it for the next revision
+	if err := h.loadPrevValues(make([]eventWithKV, events)); err != nil || len(h.rows) != events {
+		t.Errorf("%d of %d events are left, %v", len(h.rows), events, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
@@ -227,9 +228,7 @@ func rowsIn(t *testing.T, r engine.Reader, space engine.Space, prefix []byte) (r
 func TestLargeDeletesMatchImmediateDeletes(t *testing.T) {
 	for keys, batches := range map[int]int{12: 400, 300: 120, 6000: 12} {
 		t.Run(fmt.Sprint(keys, " keys"), func(t *testing.T) {
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
-			r := rand.New(rand.NewPCG(seed, 2))
+			r := testseed.Rand(t)
 			atOnce, inSteps := openTwin(t, openEngine(t, t.TempDir())), openTwin(t, openEngine(t, t.TempDir()))
 			image := imageOf(t, inSteps.Store)
 			for deletions := 0; batches > 0 || deletions == 0; batches-- {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
@@ -15,6 +16,7 @@ import (
 func TestLoaderCheckpointMatchesStore(t *testing.T) { testLoaderWritesTheImageOfTheStore(t, 0, 5) }
 
 func TestSoakLoaderCheckpointMatchesStore(t *testing.T) {
+	prereq.Soak(t)
 	testLoaderWritesTheImageOfTheStore(t, 5, 40)
 }
 

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/store/engine"
 )
 
@@ -138,8 +139,6 @@ type modelRun struct {
 func TestStoreAgainstModel(t *testing.T) {
 	for _, space := range []int{8, 60, 2000} {
 		t.Run(fmt.Sprintf("%d keys", space), func(t *testing.T) {
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
 			e := openEngine(t, t.TempDir())
 			// Another keyspace in the engine must be neither seen nor touched.
 			neighbour, err := Open(e, 2)
@@ -147,7 +146,7 @@ func TestStoreAgainstModel(t *testing.T) {
 				t.Fatal(err)
 			}
 			put(t, neighbour, "key/1", "neighbour")
-			run := &modelRun{t: t, rnd: rand.New(rand.NewPCG(seed, 2)), e: e, s: openStore(t, e), m: newModel(), space: space}
+			run := &modelRun{t: t, rnd: testseed.Rand(t), e: e, s: openStore(t, e), m: newModel(), space: space}
 			for range 250 {
 				run.step()
 			}

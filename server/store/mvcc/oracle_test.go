@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.uber.org/zap"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/store/engine"
 )
 
@@ -43,8 +44,6 @@ type oracle struct {
 }
 
 func newOracle(t *testing.T, keys int) *oracle {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
 	be, _ := betesting.NewDefaultTmpBackend(t)
 	store := etcd.NewStore(zap.NewNop(), be, &lease.FakeLessor{}, etcd.StoreConfig{})
 	t.Cleanup(func() {
@@ -52,7 +51,7 @@ func newOracle(t *testing.T, keys int) *oracle {
 		betesting.Close(t, be)
 	})
 	return &oracle{
-		t: t, rnd: rand.New(rand.NewPCG(seed, 3)), keys: keys,
+		t: t, rnd: testseed.Rand(t), keys: keys,
 		ours: openHashingStore(t, openEngine(t, t.TempDir())), theirs: store, backend: be,
 		forgotten: map[int64]bool{},
 	}

@@ -289,9 +289,10 @@ func TestIdleKeyspaceIsSmall(t *testing.T) {
 	runtime.KeepAlive(m)
 }
 
-// The time per command does not grow with the number of keyspaces that a batch has commands for.
+// The time per command does not grow with the number of keyspaces that a batch has commands for: finding the applier
+// of one keyspace does not look at those of the others.
 func TestCommandsOfManyKeyspaces(t *testing.T) {
-	const keyspaces, calls = 2000, 1000
+	const keyspaces, middle = 20, 10
 	m := newMachine(t)
 	var ids []KeyspaceID
 	for i := range keyspaces {
@@ -302,20 +303,13 @@ func TestCommandsOfManyKeyspaces(t *testing.T) {
 	for _, id := range ids {
 		a.applierForKeyspace(id)
 	}
-	find := func(id KeyspaceID) time.Duration {
-		shortest := time.Hour // take the minimum, because the CPU is shared
-		for range 20 {
-			began := time.Now()
-			for range calls {
-				if a.applierForKeyspace(id).keyspace.id != id {
-					t.Fatal("it is another one's")
-				}
-			}
-			shortest = min(shortest, time.Since(began))
+	want := a.keyspaceAppliers[middle]
+	for i := range a.keyspaceAppliers {
+		if i != middle {
+			a.keyspaceAppliers[i] = &applier{keyspace: want.keyspace} // a search would stop at this decoy
 		}
-		return shortest
 	}
-	if first, last := find(ids[0]), find(ids[keyspaces-1]); last > 20*first {
-		t.Errorf("%d calls take %v for the last keyspace, and %v for the first", calls, last, first)
+	if got := a.applierForKeyspace(ids[middle]); got != want || got.keyspace.id != ids[middle] {
+		t.Error("the keyspace's applier was not found directly")
 	}
 }

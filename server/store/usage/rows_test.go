@@ -3,10 +3,11 @@ package usage
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 func treeOf(sizes map[string]int64) *Node {
@@ -39,8 +40,7 @@ func TestRowsFindTheDepthByWeight(t *testing.T) {
 }
 
 func TestEachKeyCountsTowardItsLongestRow(t *testing.T) {
-	seed := rand.Uint64()
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := testseed.Rand(t)
 	for range 300 {
 		sizes := map[string]int64{}
 		for range r.IntN(60) {
@@ -61,12 +61,12 @@ func TestEachKeyCountsTowardItsLongestRow(t *testing.T) {
 				}
 			}
 			if longest < 0 {
-				t.Fatalf("seed %d: %q has no row in %v", seed, key, rows)
+				t.Fatalf("%q has no row in %v", key, rows)
 			}
 			want[longest].Add(Totals{Keys: 1, LiveBytes: size})
 		}
 		if len(rows) > limit || !slices.EqualFunc(rows, want, func(r Row, t Totals) bool { return r.Totals == t }) {
-			t.Fatalf("seed %d, limit %d: got %v, want %v", seed, limit, rows, want)
+			t.Fatalf("limit %d: got %v, want %v", limit, rows, want)
 		}
 	}
 }

@@ -3,15 +3,15 @@ package usage
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 func TestTreeHasEveryLargePrefixWithExactTotals(t *testing.T) {
-	seed := rand.Uint64()
-	r, sizes, total := rand.New(rand.NewPCG(seed, 0)), map[string]int64{}, int64(0)
+	r, sizes, total := testseed.Rand(t), map[string]int64{}, int64(0)
 	for range 5000 {
 		var key string
 		for range 1 + r.IntN(2*maxDepth) {
@@ -35,7 +35,7 @@ func TestTreeHasEveryLargePrefixWithExactTotals(t *testing.T) {
 	var check func(n *Node)
 	check = func(n *Node) {
 		if n.Totals != want[n.Prefix] {
-			t.Errorf("seed %d: %q has %v, want %v", seed, n.Prefix, n.Totals, want[n.Prefix])
+			t.Errorf("%q has %v, want %v", n.Prefix, n.Totals, want[n.Prefix])
 		}
 		delete(want, n.Prefix)
 		for _, c := range n.Children {
@@ -45,7 +45,7 @@ func TestTreeHasEveryLargePrefixWithExactTotals(t *testing.T) {
 	check(b.Finish())
 	for prefix, sum := range want {
 		if sum.Bytes() > total/Resolution || sum.Keys > int64(len(sizes))/Resolution {
-			t.Errorf("seed %d: %q is missing, although it has %v", seed, prefix, sum)
+			t.Errorf("%q is missing, although it has %v", prefix, sum)
 		}
 	}
 }

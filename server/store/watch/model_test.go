@@ -3,29 +3,22 @@ package watch
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"sync"
 	"testing"
-	"time"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/store/state"
 )
-
-var seed = flag.Uint64("seed", 0, "seed of the model test; 0 takes the time")
 
 // TestModel runs slow and fast watchers of random ranges, which reconnect at random, against random
 // transactions, large revisions, Raft snapshots and tiny send queues. Each watcher must see exactly its
 // events from the history, in order.
 func TestModel(t *testing.T) {
-	n := *seed
-	if n == 0 {
-		n = uint64(time.Now().UnixNano())
-	}
-	t.Logf("reproduce with -seed=%d", n)
-	rng := rand.New(rand.NewPCG(n, 1))
+	seed := testseed.For(t)
+	rng := rand.New(rand.NewPCG(seed, 1))
 	const revisions, watchers = 600, 24
 	m := &model{st: newStore()}
 	m.st.large = 2 + rng.Int64N(50)
@@ -36,7 +29,7 @@ func TestModel(t *testing.T) {
 	})
 	var wg sync.WaitGroup
 	for i := range watchers {
-		wg.Go(func() { m.watch(t, rand.New(rand.NewPCG(n, uint64(i+2))), revisions+1) })
+		wg.Go(func() { m.watch(t, rand.New(rand.NewPCG(seed, uint64(i+2))), revisions+1) })
 	}
 	var batch []state.RevisionEvents
 	for range revisions {

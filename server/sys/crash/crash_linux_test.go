@@ -11,9 +11,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 func TestSoakCrashesDoNotExitWith2(t *testing.T) {
+	prereq.Soak(t)
 	crasher := filepath.Join(t.TempDir(), "crasher")
 	if out, err := exec.Command("go", "build", "-o", crasher, "./testdata/crasher").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -28,7 +29,10 @@ const (
 // etcd that runs only its workload.
 func TestSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, *workloadOps) }
 
-func TestSoakSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, soakOps) }
+func TestSoakSameAnswersAsEtcdInKeyspaces(t *testing.T) {
+	prereq.Soak(t)
+	testSameAnswersInKeyspaces(t, soakOps)
+}
 
 func testSameAnswersInKeyspaces(t *testing.T, ops int) {
 	var members []*server

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 var malformedOps = flag.Int("difftest.odd", 6_000, "number of malformed requests to send")
@@ -79,6 +81,7 @@ func startMalformedRun(t testing.TB) *malformedRun {
 
 // Malformed requests get the same response or error as in etcd, and leave the same state.
 func TestSoakMalformedRequestsMatchEtcd(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	o := startMalformedRun(t)
 	o.play(*malformedOps / 2)

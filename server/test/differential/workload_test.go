@@ -16,12 +16,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/hack/test/prereq"
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 var (
 	// The default covers the NOSPACE alarm, and authentication both disabled and enabled.
 	workloadOps = flag.Int("difftest.ops", 9_000, "number of requests in the differential workload")
-	seed        = flag.Uint64("difftest.seed", 0, "seed of the differential workload (default: random)")
+	seed        = flag.Uint64("difftest.seed", 0, "seed of the differential workload; 0 leaves it to TEST_SEED")
 )
 
 // soakOps is enough to also cover lease expiry, the CORRUPT alarm, and every error in checkErrorCoverage.
@@ -70,7 +73,10 @@ type workload struct {
 // A long random workload produces the same responses, events and errors on a real etcd and on every engine.
 func TestSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, *workloadOps) }
 
-func TestSoakSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, soakOps) }
+func TestSoakSameAnswersAsEtcd(t *testing.T) {
+	prereq.Soak(t)
+	testSameAnswersAsEtcd(t, soakOps)
+}
 
 func testSameAnswersAsEtcd(t *testing.T, ops int) {
 	w := newWorkload(t, startServers(t, serverOptions{}))
@@ -83,7 +89,7 @@ func testSameAnswersAsEtcd(t *testing.T, ops int) {
 func newWorkload(t *testing.T, servers []*server) *workload {
 	w := &workload{t: t, seed: *seed, servers: servers, errorsSeen: map[string]int{}, calls: map[string]int{}}
 	if w.seed == 0 {
-		w.seed = rand.Uint64()>>16 | 1
+		w.seed = testseed.Rand(t).Uint64()>>16 | 1
 	}
 	w.g = &generator{rng: rand.New(rand.NewPCG(w.seed, 0)), rev: 1}
 	return w

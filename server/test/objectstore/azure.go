@@ -63,7 +63,7 @@ func StartAzure(t *testing.T) *Azure {
 
 	address := freeport.On("127.0.0.1")
 	host, port, _ := net.SplitHostPort(address) // the address is valid
-	program := filepath.Join(filepath.Dir(toolPath(t, "azurite/installed")), "node_modules", ".bin", "azurite-blob")
+	program := filepath.Join(filepath.Dir(ToolPath(t, "azurite/installed")), "node_modules", ".bin", "azurite-blob")
 	cmd := exec.Command(program, "--blobHost", host, "--blobPort", port, "--disableTelemetry", "--silent",
 		"--inMemoryPersistence", "--oauth", "basic", "--cert", a.certFile, "--key", a.keyFile)
 	cmd.Env = append(os.Environ(), "AZURITE_ACCOUNTS="+AzureAccount+":"+a.AccountKey)

@@ -42,7 +42,7 @@ func StartGCS(t *testing.T) *GCS {
 	g := &GCS{Server: newServer(t), key: key}
 	address := freeport.On("127.0.0.1")
 	host, port, _ := net.SplitHostPort(address) // the address is valid
-	g.run(exec.Command(toolPath(t, "fake-gcs-server"), "-scheme", "http", "-host", host, "-port", port,
+	g.run(exec.Command(ToolPath(t, "fake-gcs-server"), "-scheme", "http", "-host", host, "-port", port,
 		"-backend", "memory", "-log-level", "error"))
 	g.startProxy(&url.URL{Scheme: "http", Host: address}, g.authenticate)
 	g.KeyFile = g.writeKey("backups@tests.example")

@@ -25,7 +25,7 @@ func StartS3(t *testing.T) *Server {
 	t.Helper()
 	s := newServer(t)
 	address := freeport.On("127.0.0.1")
-	s.run(exec.Command(toolPath(t, "versitygw"), "--access", S3AccessKeyID, "--secret", S3SecretAccessKey,
+	s.run(exec.Command(ToolPath(t, "versitygw"), "--access", S3AccessKeyID, "--secret", S3SecretAccessKey,
 		"--port", address, "--quiet", "posix", "--sidecar", t.TempDir(), t.TempDir()))
 	s.startProxy(&url.URL{Scheme: "http", Host: address},
 		func(w http.ResponseWriter, r *http.Request, next http.Handler) { next.ServeHTTP(w, r) })

@@ -17,12 +17,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -154,18 +154,10 @@ func (s *Server) writeFile(name string, content []byte) string {
 	return file
 }
 
-// toolPath returns the path of a file in the tools' cache. If it is missing, make installs it.
-func toolPath(t *testing.T, name string) string {
+// ToolPath returns the path of an object store's file in the tools' cache.
+func ToolPath(t *testing.T, name string) string {
 	t.Helper()
-	file := filepath.Join(member.ToolsDir(t), name)
-	if _, err := os.Stat(file); err != nil {
-		_, source, _, _ := runtime.Caller(0)
-		root := filepath.Join(filepath.Dir(source), "..", "..", "..")
-		if out, err := exec.Command("make", "-s", "-C", root, file).CombinedOutput(); err != nil {
-			t.Fatalf("install %s: %v\n%s", name, err, out)
-		}
-	}
-	return file
+	return prereq.Tool(t, "test-object-stores", "tools", name)
 }
 
 // rejectCredentials sends the error response of an OAuth token endpoint.

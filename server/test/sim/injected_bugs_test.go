@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -224,22 +225,47 @@ func TestInjectedBugs(t *testing.T) {
 	findInjectedBugs(t, bugs)
 }
 
-// findInjectedBugs checks that each bug is found, and prints how many seeds that took.
+// lastFoundWith holds the seeds that last found the bugs which the first seeds miss. Each is tried first, which saves
+// most of the search. If a change makes one miss, the search finds another, and the test's log shows it.
+var lastFoundWith = map[injectedBug]uint64{
+	bugApplyUncommitted:  15,
+	bugEarlySwitch:       45,
+	bugFollowerExpires:   25,
+	bugNoAdmission:       9,
+	bugNoPeerDiscovery:   264,
+	bugPartialRestore:    33,
+	bugRemovalOrder:      14,
+	bugSilentPeerIsEmpty: 21,
+	bugStaleChanges:      29,
+	bugTornTail:          11,
+}
+
+// maxSeedsPerBug is the highest seed that may be needed to find an injected bug.
+const maxSeedsPerBug = 300
+
+// findInjectedBugs checks that each bug is found, and prints with which seed.
 func findInjectedBugs(t *testing.T, bugs []injectedBug) {
-	const limit = 300
-	table := fmt.Sprintf("%-45s %5s  %s\n", "injected bug", "seeds", "failed check")
-	for _, fault := range bugs {
-		seed := uint64(1)
-		for ; seed <= limit; seed++ {
-			if out := simulate(t, seed, fault, nil, nil); out.failure != "" {
-				line, _, _ := strings.Cut(out.failure, "\n")
-				table += fmt.Sprintf("%-45s %5d  %.110s\n", fault, seed, line)
-				break
-			}
+	table := fmt.Sprintf("%-45s %5s  %s\n", "injected bug", "seed", "failed check")
+	for _, bug := range bugs {
+		seed, failure := findInjectedBug(t, bug)
+		if failure == "" {
+			t.Errorf("%s: not found within %d seeds", bug, maxSeedsPerBug)
+			continue
 		}
-		if seed > limit {
-			t.Errorf("%s: not found within %d seeds", fault, limit)
-		}
+		line, _, _ := strings.Cut(failure, "\n")
+		table += fmt.Sprintf("%-45s %5d  %.110s\n", bug, seed, line)
 	}
 	t.Logf("%d injected bugs:\n%s", len(bugs), table)
+}
+
+// findInjectedBug returns a seed that fails with the bug, and its failure. The failure is empty if there is none.
+func findInjectedBug(t *testing.T, bug injectedBug) (seed uint64, failure string) {
+	first := cmp.Or(lastFoundWith[bug], 1)
+	for i := range uint64(maxSeedsPerBug) {
+		seed = (first-1+i)%maxSeedsPerBug + 1
+		if failure = simulate(t, seed, bug, nil, nil).failure; failure != "" {
+			break
+		}
+	}
+	return seed, failure
 }

@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"reflect"
 	"runtime"
@@ -13,6 +12,8 @@ import (
 	"testing/cryptotest"
 	"testing/synctest"
 	"time"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 var (
@@ -40,13 +41,14 @@ func TestSim(t *testing.T) {
 		}
 		return
 	}
-	runNewSeeds(t, *flagSeeds)
+	runRandomSeeds(t, *flagSeeds)
 }
 
-func runNewSeeds(t *testing.T, count int) {
+func runRandomSeeds(t *testing.T, count int) {
+	random := testseed.Rand(t)
 	var seeds []uint64
 	for range count {
-		seeds = append(seeds, rand.Uint64()>>16|1)
+		seeds = append(seeds, random.Uint64()>>16|1)
 	}
 	began, told := time.Now(), time.Now()
 	failures := 0

@@ -4,10 +4,23 @@
 
 package sim
 
-import "testing"
+import (
+	"testing"
 
-func TestSoakSim(t *testing.T) { runNewSeeds(t, 250) }
+	"metastore.io/metastore/hack/test/prereq"
+)
 
-func TestSoakDeterminism(t *testing.T) { testDeterminism(t, 2, 8) }
+func TestSoakSim(t *testing.T) {
+	prereq.Soak(t)
+	runRandomSeeds(t, 250)
+}
 
-func TestSoakInjectedBugs(t *testing.T) { findInjectedBugs(t, allInjectedBugs) }
+func TestSoakDeterminism(t *testing.T) {
+	prereq.Soak(t)
+	testDeterminism(t, 2, 8)
+}
+
+func TestSoakInjectedBugs(t *testing.T) {
+	prereq.Soak(t)
+	findInjectedBugs(t, allInjectedBugs)
+}

@@ -1,7 +1,6 @@
 package system
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -26,10 +26,7 @@ var missingEtcdCommands = []string{
 // The help texts of etcd's real programs name no flag that MetaStore lacks under the same name.
 func TestProgramsHaveAllFlagsOfEtcd(t *testing.T) {
 	t.Parallel()
-	upstream := filepath.Join(os.Getenv("METASTORE_CACHE"), "kubernetes", "bin")
-	if _, err := os.Stat(filepath.Join(upstream, "etcdutl")); err != nil {
-		t.Skip("needs etcd's programs: run `make test-system`")
-	}
+	upstream := filepath.Dir(prereq.Tool(t, "test-system", "kubernetes", "bin", "etcdutl"))
 	pending := []string{"etcd", "etcd gateway start", "etcd grpc-proxy start", "etcdctl", "etcdutl"}
 	compared := 0
 	for ; len(pending) > 0; pending = pending[1:] {

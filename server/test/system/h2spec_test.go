@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -29,7 +30,7 @@ var casesNeedingActiveRequest = []string{
 // The client port passes h2spec, the HTTP/2 conformance suite, in strict mode.
 func TestHTTP2Conformance(t *testing.T) {
 	t.Parallel()
-	h2spec := member.HelperBinaryPath(t, "../../../hack/tools", "github.com/summerwind/h2spec/cmd/h2spec")
+	h2spec := prereq.Tool(t, "test-system", "tools", "h2spec")
 	m := member.New(t, "m0", member.StorageEngines()[0])
 	secure := freeport.On("127.0.0.1")
 	m.Flags = []string{"--auto-tls", "--max-concurrent-streams=100", "--listen-client-urls=" + m.ClientURL() + ",https://" + secure}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -61,14 +62,10 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 	}
 }
 
-// kubeAPIServerBinary returns the path of kube-apiserver, or skips the test if there is none.
+// kubeAPIServerBinary returns the path of kube-apiserver.
 func kubeAPIServerBinary(t *testing.T) string {
 	t.Helper()
-	binary := filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "kube-apiserver")
-	if _, err := os.Stat(binary); err != nil || !filepath.IsAbs(binary) {
-		t.Skip("KUBEBUILDER_ASSETS is not a directory with a kube-apiserver; `make kube-assets` builds one")
-	}
-	return binary
+	return prereq.KubeBinary(t, "test-system", "kube-apiserver")
 }
 
 // kubeAPIServer is a running kube-apiserver.

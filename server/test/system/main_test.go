@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/hack/test/userenv"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -18,6 +19,9 @@ import (
 func TestMain(m *testing.M) {
 	userenv.Clear()
 	_ = flag.Set("test.parallel", "4") // The command line can override this.
+	if prereq.SkipPackage("test-system") {
+		return
+	}
 	dir, err := os.MkdirTemp("", "metastore")
 	if err == nil {
 		member.Binary = filepath.Join(dir, "metastore")

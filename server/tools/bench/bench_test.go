@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/node"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -115,6 +116,7 @@ func TestScenarios(t *testing.T) {
 }
 
 func TestSoakScenariosWithGRPCClient(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testScenarios(t, ClientKindGRPC)
 }

@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 func xmlDecoder(b []byte) *xml.Decoder { return xml.NewDecoder(bytes.NewReader(b)) }
@@ -279,6 +281,7 @@ func TestIncorrectResponsesAreDetected(t *testing.T) {
 
 // These cases wait for leases to expire, and then for a timeout.
 func TestSoakWrongLeaseExpiryIsNoticed(t *testing.T) {
+	prereq.Soak(t)
 	t.Parallel()
 	testWrongReplies(t, func(scenario string) bool { return scenario == "lease-expiry" })
 }

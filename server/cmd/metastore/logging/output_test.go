@@ -4,11 +4,13 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -34,20 +36,34 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
+// Only the first line waits for a blocked output.
+func TestBlockedOutputDelaysOneLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, w := io.Pipe()
+		o := &queuedOutput{w: w}
+		begin := time.Now()
+		for i := range 1000 {
+			fmt.Fprintln(o, i)
+		}
+		if took := time.Since(begin); took != lineWriteTimeout {
+			t.Errorf("the lines took %s, want %s", took, lineWriteTimeout)
+		}
+		go io.Copy(io.Discard, r)
+		synctest.Wait()
+		w.Close()
+	})
+}
+
 // Lines that do not fit into a blocked pipe are dropped and counted. The others arrive complete and in order.
 func TestBlockedOutput(t *testing.T) {
 	r, w := fullPipe(t)
 	o := &queuedOutput{w: w, formatDropNotice: func(dropped int) []byte { return fmt.Appendf(nil, "lost %d\n", dropped) }}
 	const lines = 1000
-	begin := time.Now()
 	for i := range lines {
 		text := fmt.Appendf(nil, "%d %s\n", i, strings.Repeat("x", i*10))
 		if n, err := o.Write(text); n != len(text) || err != nil {
 			t.Fatalf("line %d: %d, %v", i, n, err)
 		}
-	}
-	if took := time.Since(begin); took > 10*time.Second {
-		t.Errorf("%d lines took %s", lines, took)
 	}
 	go func() {
 		_ = o.Sync()

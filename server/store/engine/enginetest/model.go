@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
+	"metastore.io/metastore/hack/test/testseed"
 	"metastore.io/metastore/server/store/engine"
 )
 
@@ -65,11 +65,9 @@ func (m referenceModel) scan(s engine.Space, from, to []byte) []string {
 // testAgainstReferenceModel runs the same random operations against an engine and a simple map-based model,
 // and compares the results.
 func testAgainstReferenceModel(t *testing.T, o engine.Opener, steps int) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
 	r := &modelTestRun{
 		t: t, opener: o, dir: t.TempDir() + "/engine", expected: newReferenceModel(),
-		rand: rand.New(rand.NewPCG(seed, 0)),
+		rand: testseed.Rand(t),
 	}
 	r.engine = openEngineInDir(t, o, r.dir)
 	for range steps {

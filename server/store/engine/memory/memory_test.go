@@ -3,6 +3,7 @@ package memory
 import (
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/enginetest"
 	"metastore.io/metastore/server/sys/disk"
@@ -13,6 +14,7 @@ func TestContract(t *testing.T) {
 }
 
 func TestSoakContract(t *testing.T) {
+	prereq.Soak(t)
 	enginetest.RunSoak(t, func(*testing.T) engine.Opener { return Opener{FS: disk.OS()} })
 }
 

@@ -4,8 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"testing"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 // checkTree checks the tree's invariants and returns its keys.
@@ -161,9 +162,7 @@ func TestTreeRandom(t *testing.T) {
 }
 
 func testTreeRandom(t *testing.T, chunkIndex func(int) []byte) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := testseed.Rand(t)
 	tr, want := newBPlusTree(newRowArena()), map[string]bool{}
 	for phase := range 6 {
 		for range 12_000 {

@@ -4,9 +4,7 @@ package rocksdb
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 )
 
@@ -22,14 +21,7 @@ import (
 // that the engine is given.
 func onSmallVolume(t *testing.T, volumeMiB, rowsMiB int, reportedBytes int64) (e engine.Engine, dir string) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("only root can mount a small volume")
-	}
-	dir = t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%dm", volumeMiB)); err != nil {
-		t.Skipf("this machine lets nobody mount: %v", err)
-	}
-	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	dir = prereq.Tmpfs(t, int64(volumeMiB)<<20)
 	o := DefaultOptions()
 	o.WriteBufferBytes = 8 << 20
 	e, err := Opener{Options: o, VolumeBytes: reportedBytes}.Open(filepath.Join(dir, "engine"))
@@ -116,6 +108,7 @@ func TestDefragmentIncrementally(t *testing.T) {
 // Writes that outpace compactions stall, so that the volume keeps enough free space for a compaction to
 // rewrite all level-0 files.
 func TestSoakFillLeavesFreeSpace(t *testing.T) {
+	prereq.Soak(t)
 	const volumeMiB, rowsMiB = 160, 100
 	e, dir := onSmallVolume(t, volumeMiB, 0, volumeMiB<<20)
 	lowest, filled := volumeMiB, make(chan struct{})
@@ -141,6 +134,7 @@ func TestSoakFillLeavesFreeSpace(t *testing.T) {
 // A slow reader, such as a snapshot being sent to a member, does not pin the files that Defragment has
 // replaced. A small volume cannot hold the data twice.
 func TestSoakDefragmentDuringSlowScan(t *testing.T) {
+	prereq.Soak(t)
 	const volumeMiB, rowsMiB = 160, 100
 	e, _ := onSmallVolume(t, volumeMiB, rowsMiB, volumeMiB<<20)
 	snap, err := e.Snapshot()

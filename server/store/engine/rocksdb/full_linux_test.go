@@ -11,12 +11,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 )
 
 // After a flush has failed for lack of space, no later flush may report rows as durable if they are not: the
 // Raft log would be truncated, and a crash would lose them. In this test, space becomes available again soon.
 func TestSoakFlushAfterDiskFull(t *testing.T) {
+	prereq.Soak(t)
 	small, dir := onSmallVolume(t, 160, 0, 0)
 	e := small.(*rocksEngine)
 	r := rand.NewChaCha8([32]byte{})

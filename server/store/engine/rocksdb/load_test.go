@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 )
 
@@ -28,6 +29,7 @@ func loadLarge(e engine.Engine, rows int, end error) error {
 // Rows that fill several files are all present after reopening. After an error, the load's files are removed,
 // even one that is still being written.
 func TestSoakLoadOfSeveralFiles(t *testing.T) {
+	prereq.Soak(t)
 	const rows = 150
 	for _, end := range []error{nil, errors.New("broken")} {
 		dir := filepath.Join(t.TempDir(), "1")

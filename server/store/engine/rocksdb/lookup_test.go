@@ -7,9 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/linxGnu/grocksdb"
 
 	"metastore.io/metastore/server/store/engine"
 )
@@ -31,22 +34,34 @@ func TestLookupsSkipDeletedRows(t *testing.T) {
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
-	shortest := time.Hour // use the fastest run, because other processes compete for the CPU
-	for range 20 {
-		values, began := make([][]byte, len(keys)), time.Now()
+	values := make([][]byte, len(keys))
+	comparisons := countKeyComparisons(func() {
 		if _, err := e.GetMany(engine.RevisionsSpace, keys, values, nil); err != nil {
 			t.Fatal(err)
 		}
-		shortest = min(shortest, time.Since(began))
-		for i, v := range values {
-			if len(v) != 100 {
-				t.Fatalf("the value of %s has %d bytes", keys[i], len(v))
-			}
+	})
+	for i, v := range values {
+		if len(v) != 100 {
+			t.Fatalf("the value of %s has %d bytes", keys[i], len(v))
 		}
 	}
-	if shortest > 5*time.Millisecond {
-		t.Errorf("%d lookups take %v", len(keys), shortest)
+	// Each row that is stepped over takes at least one comparison.
+	if comparisons == 0 || comparisons > rows/20 {
+		t.Errorf("%d lookups take %d key comparisons", len(keys), comparisons)
 	}
+}
+
+// countKeyComparisons returns how many keys RocksDB compares on behalf of read.
+func countKeyComparisons(read func()) uint64 {
+	const userKeyComparisonCount = 0 // rocksdb_user_key_comparison_count in rocksdb/c.h
+	runtime.LockOSThread()           // RocksDB's perf context is thread-local
+	defer runtime.UnlockOSThread()
+	grocksdb.SetPerfLevel(grocksdb.KEnableCount)
+	counters := grocksdb.NewPerfContext()
+	defer counters.Destroy()
+	counters.Reset()
+	read()
+	return counters.Metric(userKeyComparisonCount)
 }
 
 // A snapshot still finds its version of a row that was overwritten many times after the snapshot was taken.

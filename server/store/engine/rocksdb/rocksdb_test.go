@@ -5,6 +5,7 @@ package rocksdb
 import (
 	"testing"
 
+	"metastore.io/metastore/hack/test/prereq"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/engine/enginetest"
 )
@@ -14,6 +15,7 @@ func TestContract(t *testing.T) {
 }
 
 func TestSoakContract(t *testing.T) {
+	prereq.Soak(t)
 	enginetest.RunSoak(t, func(*testing.T) engine.Opener { return Opener{} })
 }
 
@@ -21,7 +23,10 @@ func TestSoakContract(t *testing.T) {
 // crash must leave a prefix of the batches.
 func TestDurabilityWithTinyBuffers(t *testing.T) { enginetest.RunDurability(t, withTinyBuffers) }
 
-func TestSoakDurabilityWithTinyBuffers(t *testing.T) { enginetest.RunSoak(t, withTinyBuffers) }
+func TestSoakDurabilityWithTinyBuffers(t *testing.T) {
+	prereq.Soak(t)
+	enginetest.RunSoak(t, withTinyBuffers)
+}
 
 func withTinyBuffers(*testing.T) engine.Opener {
 	o := DefaultOptions()

@@ -10,6 +10,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 // row is a stored revision.
@@ -161,7 +163,10 @@ func sortedIndex(t testing.TB, rows []row, runLen int) *Index {
 // A RevisionSorter builds the same checkpoint from the rows.
 func TestCheckpoint(t *testing.T) { testImage(t, 0, 5) }
 
-func TestSoakCheckpoint(t *testing.T) { testImage(t, 5, 40) }
+func TestSoakCheckpoint(t *testing.T) {
+	prereq.Soak(t)
+	testImage(t, 5, 40)
+}
 
 func testImage(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {

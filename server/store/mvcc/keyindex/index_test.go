@@ -10,6 +10,8 @@ import (
 	"sort"
 	"strconv"
 	"testing"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 // naiveTree is the model of the tree: sorted keys, which of them are live, and which were live
@@ -32,12 +34,6 @@ func (n *naiveTree) count(from, to string, bounded bool, at keyCountMode) (c int
 	return c
 }
 
-func testSeed(t testing.TB) *rand.Rand {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 1))
-}
-
 func TestTreeAgainstSortedSlice(t *testing.T) {
 	// Keys of zero bytes differ only in length, so their abbreviated keys are equal.
 	kinds := []func(rnd *rand.Rand, i int) string{
@@ -54,7 +50,7 @@ func TestTreeAgainstSortedSlice(t *testing.T) {
 		},
 	}
 	for _, kind := range kinds {
-		rnd := testSeed(t)
+		rnd := testseed.Rand(t)
 		keys := &keyTable{arena: newArena()}
 		tr := newBPlusTree(keys)
 		model := &naiveTree{live: map[string]bool{}, was: map[string]bool{}}
@@ -117,7 +113,7 @@ func TestTreeAgainstSortedSlice(t *testing.T) {
 
 // Concurrent clients that write ascending keys insert them nearly, but not exactly, in order.
 func TestKeysNearlyInOrderFillLeaves(t *testing.T) {
-	rnd := testSeed(t)
+	rnd := testseed.Rand(t)
 	const n = 50_000
 	for _, window := range []int{1, 8, 64} {
 		type request struct{ key, arrival int }
@@ -187,7 +183,7 @@ func checkTree(t *testing.T, tr *bPlusTree, model *naiveTree, rnd *rand.Rand) {
 }
 
 func TestRevisionsOfAKey(t *testing.T) {
-	rnd := testSeed(t)
+	rnd := testseed.Rand(t)
 	for range 50 {
 		keys := &keyTable{arena: newArena()}
 		r := keys.record(keys.newRecord(Revision{Main: 2}))
@@ -242,7 +238,7 @@ func TestArenaReusesBlocks(t *testing.T) {
 }
 
 func useArena(t *testing.T, a arena) {
-	rnd := testSeed(t)
+	rnd := testseed.Rand(t)
 	type block struct {
 		r    arenaRef
 		b    []byte

@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+
+	"metastore.io/metastore/hack/test/testseed"
 )
 
 // longestKey is the length of the longest keys in these tests.
@@ -81,7 +83,7 @@ func checkLeaves(t testing.TB, tr *bPlusTree, node uint32, height int, shared ma
 
 // Keys with shared prefixes stay intact while other keys are added and removed.
 func TestKeysSharePrefixes(t *testing.T) {
-	rnd := testSeed(t)
+	rnd := testseed.Rand(t)
 	kinds := map[string]func() []byte{
 		"dense":   func() []byte { return fmt.Appendf(nil, "/registry/things/default/%07d", rnd.IntN(3000)) },
 		"names":   func() []byte { return appName(rnd) },

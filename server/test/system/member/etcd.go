@@ -1,24 +1,22 @@
 package member
 
 import (
-	"cmp"
 	"flag"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 var etcdBinary = flag.String("member.etcd", "",
 	"etcd binary to use as the source of replicas; the default is the one in KUBEBUILDER_ASSETS")
 
-// NewEtcdCluster configures a cluster of n etcd members without starting them. It skips the test if there is no
-// etcd binary.
+// NewEtcdCluster configures a cluster of n etcd members without starting them.
 func NewEtcdCluster(t *testing.T, n int, flags ...string) []*Member {
 	t.Helper()
-	binary := cmp.Or(*etcdBinary, filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "etcd"))
-	if _, err := os.Stat(binary); err != nil || !filepath.IsAbs(binary) {
-		t.Skip("KUBEBUILDER_ASSETS is not a directory with an etcd; `make kube-assets` builds one")
+	binary := *etcdBinary
+	if binary == "" {
+		binary = prereq.KubeBinary(t, "test-system", "etcd")
 	}
 	members := NewCluster(t, "", n, append(flags, "--log-level=warn")...)
 	for _, m := range members {
