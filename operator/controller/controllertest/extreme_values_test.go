@@ -44,7 +44,7 @@ var _ = Describe("Extreme values", func() {
 		f.startMember()
 		f.createOneOfEachKind()
 
-		mgr := newManager(operatorConfig, f.namespace)
+		mgr := newManager(withFrozenAPI(operatorConfig), f.namespace)
 		startManager(mgr)
 		Expect(mgr.GetCache().WaitForCacheSync(ctx)).To(BeTrue())
 		var variant client.Object
