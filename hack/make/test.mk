@@ -13,8 +13,10 @@ SOAK_TESTS    := ^TestSoak
 QUICK_TESTS    = $(RUN_TESTS) -skip '$(if $(SOAK),,$(SOAK_TESTS)|)$(OBJECT_STORE_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
 COMMAND_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
-SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup ./hack/bench \
-  $$(go list ./server/... ./hack/... | grep -vE '/(server/test/system|server/cmd/metastore|hack|hack/test/install)$$')
+SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup $(if $(SOAK),$(TOOL_PACKAGES)) \
+  $$(go list ./server/... | grep -vE '/server/(test/system|cmd/metastore)$$') ./hack/test/serverconfig
+# A change to the product rarely breaks the tests of the tools, so they run with the soak tests.
+TOOL_PACKAGES     = $$(go list ./hack/... | grep -vE '/hack(/test/install)?$$')
 
 # Randomized tests have fixed seeds, except in these targets; see hack/test/testseed.
 $(if $(SOAK),test-stages test-server test-programs) test-soak race sim damage metamorphic differential: export TEST_SEED ?= random
@@ -46,11 +48,11 @@ test-one-stage: $(TEST_ONE_TOOLS)
 	  $(if $(TEST),-run '^$(subst /,$$/^,$(TEST))$$') $(PACKAGE) $(if $(SPEC),-args -ginkgo.focus='$(SPEC)')
 
 .PHONY: test-soak
-test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... tests, which use more seeds and more data and cover the operator's rare paths, and the randomized tests with new seeds
+test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... tests, which use more seeds and more data and cover the operator's rare paths, the randomized tests with new seeds, and the tests of the tools in hack
 	@hack/build/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
 	  $(call packages_with,^func TestSoak)
-	@hack/build/report.sh $(STAGE) 'test: new seeds' $(RUN_TESTS) -count=1 -skip '$(SOAK_TESTS)|TestController|$(OBJECT_STORE_TESTS)' \
-	  $(call packages_with,testseed\.|enginetest\.Run)
+	@hack/build/report.sh $(STAGE) 'test: new seeds, and the tools' $(RUN_TESTS) -count=1 -skip '$(SOAK_TESTS)|TestController|$(OBJECT_STORE_TESTS)' \
+	  $(call packages_with,testseed\.|enginetest\.Run) $(TOOL_PACKAGES)
 packages_with = $$(grep -rlE '$(1)' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
 
 # A shallow clone lacks the released commit, so it skips the upgrade test.
