@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/hack/test/prereq"
 )
 
 // localCluster runs members as `make run` does, with the test's own ports and data directory.
@@ -149,8 +151,8 @@ func TestRun(t *testing.T) {
 	}
 	server := filepath.Join(t.TempDir(), "metastore")
 	// Unlike `go build`, `go run` caches the linked binary. With -exec, it copies the binary instead of running it.
-	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../server/cmd/metastore",
-		server).CombinedOutput(); err != nil {
+	build := slices.Concat([]string{"run"}, prereq.BuildFlags(), []string{"-exec", "cp", "../server/cmd/metastore", server})
+	if out, err := exec.Command("go", build...).CombinedOutput(); err != nil {
 		t.Fatalf("build the server: %v\n%s", err, out)
 	}
 	l := &localCluster{t: t, data: filepath.Join(t.TempDir(), "a folder"), environment: []string{

@@ -39,14 +39,7 @@ func TestMain(m *testing.M) {
 
 // build builds the server with the same build tags and race detector setting as this test binary.
 func build(file string) error {
-	args := []string{"build", "-o", file}
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			if s.Key == "-tags" || s.Key == "-race" {
-				args = append(args, s.Key+"="+s.Value)
-			}
-		}
-	}
+	args := append([]string{"build", "-o", file}, prereq.BuildFlags()...)
 	cmd := exec.Command("go", append(args, "metastore.io/metastore/server/cmd/metastore")...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
