@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"time"
 )
 
 // The range is below the ephemeral port range (32768 and up on Linux), so that another process's outgoing
@@ -15,6 +16,9 @@ const (
 	minPort = 11_000
 	maxPort = 29_999
 )
+
+// closeTimeout limits AwaitClosed. If the port is still in use then, the next listener reports it.
+const closeTimeout = 10 * time.Second
 
 var (
 	mu sync.Mutex
@@ -38,10 +42,23 @@ func On(host string) string {
 			continue
 		}
 		_ = l.Close() // the listener only checked that the port is free
+		AwaitClosed(address)
 		mu.Lock()
 		defer mu.Unlock()
 		reserved = append(reserved, r)
 		return address
 	}
 	panic("no port on " + host + " is free")
+}
+
+// AwaitClosed waits until a listener that this process has closed is gone, or for closeTimeout. A child process that
+// another goroutine is starting holds a copy of the socket between fork and exec, so the port may still be in use.
+func AwaitClosed(address string) {
+	for deadline := time.Now().Add(closeTimeout); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+		conn, err := net.DialTimeout("tcp", address, closeTimeout)
+		if err != nil {
+			return
+		}
+		_ = conn.Close() // the connection only checked for a listener
+	}
 }

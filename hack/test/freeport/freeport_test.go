@@ -1,10 +1,12 @@
 package freeport
 
 import (
+	"context"
 	"net"
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -60,5 +62,27 @@ func TestAddressesAreUniqueAcrossProcesses(t *testing.T) {
 	}
 	if theirs != asks {
 		t.Errorf("the other process got %d, want %d", theirs, asks)
+	}
+}
+
+// A child process holds copies of its parent's sockets between fork and exec.
+func TestPortIsFreeWhileProcessesStart(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer cancel()
+	for range 4 {
+		starting.Go(func() {
+			for ctx.Err() == nil {
+				exec.Command("true").Run()
+			}
+		})
+	}
+	for range 500 {
+		l, err := net.Listen("tcp", On("127.0.0.1"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Close()
 	}
 }

@@ -57,7 +57,10 @@ func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.stop = sync.OnceFunc(s.Close)
+	e.stop = sync.OnceFunc(func() {
+		s.Close()
+		freeport.AwaitClosed(peer) // a test may restart etcd on it
+	})
 	t.Cleanup(e.stop)
 	select {
 	case <-s.Server.ReadyNotify():
