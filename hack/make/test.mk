@@ -89,10 +89,11 @@ test-members: member-test-tools $(GOTESTSUM)
 
 # Some packages run a dozen or more tests at once, because those mostly wait. With the race detector they are
 # CPU-bound and would miss their deadlines, so -parallel overrides that. Ginkgo rejects the flag, but does not
-# see it with SPEC_PROCESSES.
+# see it with SPEC_PROCESSES. By default, each of the many commands that the tests run would sleep for a
+# second as it exits.
 .PHONY: race
 race: member-test-tools $(OBJECT_STORES) $(GOTESTSUM) ## run the tests with the race detector; RACE= selects packages
-	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets SPEC_PROCESSES=2 $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m -parallel 4 $(RACE)
+	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets SPEC_PROCESSES=2 GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m -parallel 4 $(RACE)
 # The installation tests are left out: their servers are separate binaries without the race detector.
 RACE ?= ./operator/controller/controllertest $$(go list ./server/... ./operator/... ./api/... ./hack/... | grep -v /hack/test/install)
 

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -69,7 +70,7 @@ func helpText(t *testing.T, binary string, argv []string) string {
 	t.Helper()
 	cmd := exec.Command(binary)
 	cmd.Args = argv
-	cmd.Env = append([]string{}, member.Env...)
+	cmd.Env = append([]string{"GORACE=" + os.Getenv("GORACE")}, member.Env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s as %v: %v\n%s", binary, argv, err, out)
