@@ -31,7 +31,9 @@ BARE_SYSTEM    := $(METASTORE_CACHE)/bare-system
 RELEASED_DIR    := $(METASTORE_CACHE)/released/$(RELEASED)/static
 RELEASED_SERVER := $(RELEASED_DIR)/metastore
 BUILD_RELEASED   = $(WITH_ROCKSDB) ROCKSDB_TAGS='$(ROCKSDB_TAGS)' GO_TAGS='$(GO_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)' hack/test/released.sh $(RELEASED) $(RELEASED_DIR)
-LINT           := env GOGC=300 GOLANGCI_LINT_CACHE=$(METASTORE_CACHE)/golangci $(GOLANGCI_LINT) run
+# Each checkout has its own cache. A cached finding names a file of the checkout that produced it, where neither
+# this checkout's exclusions nor its nolint directives apply.
+LINT           := env GOGC=300 GOLANGCI_LINT_CACHE=$(METASTORE_CACHE)/golangci-lint$(CURDIR) $(GOLANGCI_LINT) run
 STAGE          := hack/build/stage.sh
 # GO_TEST runs go test and lists the skipped tests with their reasons. go vet runs in `make verify`.
 GO_TEST        := $(GOTESTSUM) --format standard-quiet -- -vet=off
