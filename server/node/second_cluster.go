@@ -100,7 +100,7 @@ func (n *Node) stopIfOldCluster(ctx context.Context, dialer peer.Dialer, r peer.
 		n.cfg.Logger.Debug("failed to list the members of another cluster; will retry at its next request", "error", err)
 		return
 	}
-	if info.ClusterID != strconv.FormatUint(r.ClusterID, 16) || !hasRunInCluster(n.cfg, info) {
+	if info.ClusterID != strconv.FormatUint(r.ClusterID, 16) || !hasRunInCluster(ctx, n.cfg, info) {
 		return
 	}
 	if n.dataDir.Metadata().BootstrappedAsSingleMember {
@@ -115,11 +115,13 @@ func (n *Node) stopIfOldCluster(ctx context.Context, dialer peer.Dialer, r peer.
 
 // hasRunInCluster reports whether a cluster has c's token, and a member that has run under c's name and peer URL. A
 // request alone proves nothing: a mistyped or reused address must not stop a healthy cluster.
-func hasRunInCluster(c *config.Config, info peer.ClusterInfo) bool {
+func hasRunInCluster(ctx context.Context, c *config.Config, info peer.ClusterInfo) bool {
 	if info.InitialClusterToken != "" && info.InitialClusterToken != c.InitialClusterToken {
 		return false
 	}
-	isOwnURL := func(u string) bool { return slices.Contains(config.URLStrings(c.AdvertisePeerURLs), u) }
+	isOwnURL := func(u string) bool {
+		return slices.ContainsFunc(config.URLStrings(c.AdvertisePeerURLs), func(own string) bool { return discovery.IsSameURL(ctx, u, own) })
+	}
 	return slices.ContainsFunc(info.Members, func(m peer.MemberInfo) bool {
 		return m.Name == c.Name && slices.ContainsFunc(m.PeerURLs, isOwnURL)
 	})

@@ -25,7 +25,7 @@ func TestOnlyTheOldClusterStopsAMember(t *testing.T) {
 			InitialClusterToken: other.token,
 			Members:             []peer.MemberInfo{{Name: other.name, PeerURLs: []string{other.url}}},
 		}
-		if got := hasRunInCluster(c, info); got != other.want {
+		if got := hasRunInCluster(t.Context(), c, info); got != other.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}

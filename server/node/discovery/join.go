@@ -42,7 +42,7 @@ func joinExistingCluster(ctx context.Context, c *config.Config, dialer peer.Dial
 	}
 	var id MemberIdentity
 	err := pollClusterInfo(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
-		id, err = findOwnIdentity(c, info)
+		id, err = findOwnIdentity(ctx, c, info)
 		return err
 	})
 	return id, err
@@ -111,32 +111,44 @@ func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, ma
 	return urls, err
 }
 
-func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, error) {
-	own := config.URLStrings(c.AdvertisePeerURLs)
-	slices.Sort(own)
-	for _, m := range info.Members {
-		urls := slices.Clone(m.PeerURLs)
-		slices.Sort(urls)
-		if !slices.Equal(urls, own) {
-			continue
-		}
-		needsItsData := m.HasStarted && !canRejoinWithoutData(m, info.Members)
-		if m.Name != "" || needsItsData {
-			return MemberIdentity{}, DataLostError(c, m.ID)
-		}
-		cluster, err1 := strconv.ParseUint(info.ClusterID, 16, 64)
-		member, err2 := strconv.ParseUint(m.ID, 16, 64)
-		if err1 != nil || err2 != nil {
-			return MemberIdentity{}, fmt.Errorf("the cluster returned an invalid ID: cluster %q, member %q", info.ClusterID, m.ID)
-		}
-		return MemberIdentity{
-			ClusterID: cluster, MemberID: member, ClusterStartUnixMillis: info.ClusterStartUnixMillis,
-			FeatureLevel: info.FeatureLevel, InitialFeatureLevel: min(info.InitialFeatureLevel, state.MaxSupportedFeatureLevel),
-		}, nil
+func findOwnIdentity(ctx context.Context, c *config.Config, info peer.ClusterInfo) (MemberIdentity, error) {
+	m, err := findMemberByPeerURLs(ctx, info, config.URLStrings(c.AdvertisePeerURLs))
+	if err != nil {
+		return MemberIdentity{}, err
 	}
-	return MemberIdentity{},
-		fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add",
-			info.ClusterID, strings.Join(own, ","))
+	needsItsData := m.HasStarted && !canRejoinWithoutData(m, info.Members)
+	if m.Name != "" || needsItsData {
+		return MemberIdentity{}, DataLostError(c, m.ID)
+	}
+	cluster, err1 := strconv.ParseUint(info.ClusterID, 16, 64)
+	member, err2 := strconv.ParseUint(m.ID, 16, 64)
+	if err1 != nil || err2 != nil {
+		return MemberIdentity{}, fmt.Errorf("the cluster returned an invalid ID: cluster %q, member %q", info.ClusterID, m.ID)
+	}
+	return MemberIdentity{
+		ClusterID: cluster, MemberID: member, ClusterStartUnixMillis: info.ClusterStartUnixMillis,
+		FeatureLevel: info.FeatureLevel, InitialFeatureLevel: min(info.InitialFeatureLevel, state.MaxSupportedFeatureLevel),
+	}, nil
+}
+
+// findMemberByPeerURLs prefers a member whose URLs are spelled alike, which needs no DNS.
+func findMemberByPeerURLs(ctx context.Context, info peer.ClusterInfo, urls []string) (peer.MemberInfo, error) {
+	slices.Sort(urls)
+	for _, m := range info.Members {
+		if slices.Equal(slices.Sorted(slices.Values(m.PeerURLs)), urls) {
+			return m, nil
+		}
+	}
+	same := slices.DeleteFunc(slices.Clone(info.Members), func(m peer.MemberInfo) bool { return !areSameURLs(ctx, m.PeerURLs, urls) })
+	switch len(same) {
+	case 0:
+		return peer.MemberInfo{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, "+
+			"with metastore ctl member add", info.ClusterID, strings.Join(urls, ","))
+	case 1:
+		return same[0], nil
+	}
+	return peer.MemberInfo{}, fmt.Errorf("the peer URLs of both member %s and member %s resolve to %s; remove one of them",
+		same[0].ID, same[1].ID, strings.Join(urls, ","))
 }
 
 // canRejoinWithoutData reports whether a member may start again with an empty data directory, given that it
