@@ -192,7 +192,7 @@ spec:
         runbook_url: https://metastore.io/docs/monitoring.md#metastorescrubfailed
     - alert: MetaStoreFilesNear
       expr: |-
-        process_open_fds{job="metastore"} / process_max_fds{job="metastore"} > 0.8
+        process_open_fds{job="metastore"} / process_max_fds{job="metastore"} > 0.6
       for: 10m
       labels:
         severity: warning

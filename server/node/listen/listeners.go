@@ -2,22 +2,16 @@ package listen
 
 import (
 	"fmt"
-	"math"
 	"net"
 	"net/url"
 	"os"
 	"slices"
 
 	etcdtransport "go.etcd.io/etcd/client/pkg/v3/transport"
-	"go.etcd.io/etcd/pkg/v3/runtime"
 
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/grpcserver"
 )
-
-// reservedFileDescriptors is the number of file descriptors that client connections must leave for the WAL, the engines
-// and the peers.
-const reservedFileDescriptors = 150
 
 // listeners holds the open peer, metrics and client listeners.
 type listeners struct {
@@ -56,7 +50,7 @@ func (ls *listeners) open(c *config.Config) error {
 			return fmt.Errorf("--listen-metrics-urls=%s: %w", u.String(), err)
 		}
 	}
-	return nil
+	return ls.limitClientConnections(c)
 }
 
 // openEndpoint listens on a URL's address, unless a listener for that address is already open. An http and an
@@ -107,22 +101,7 @@ func (ls *listeners) openClientEndpoint(c *config.Config, u url.URL, httpOnly bo
 	if !opened {
 		return nil
 	}
-	e := ls.clientEndpoints[len(ls.clientEndpoints)-1]
-	e.servesOnlyHTTP = httpOnly
-	return e.limitConnections()
-}
-
-// limitConnections caps the number of client connections, so that clients cannot exhaust the process's file
-// descriptors.
-func (e *listenEndpoint) limitConnections() error {
-	n, err := runtime.FDLimit()
-	if err != nil {
-		n = math.MaxInt32 // The file descriptor limit is unknown on this platform.
-	}
-	if n <= reservedFileDescriptors {
-		return fmt.Errorf("the file descriptor limit is %d, but must be higher than %d", n, reservedFileDescriptors)
-	}
-	e.listener = grpcserver.LimitListener(e.listener, int(min(n-reservedFileDescriptors, 1<<30)))
+	ls.clientEndpoints[len(ls.clientEndpoints)-1].servesOnlyHTTP = httpOnly
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -136,6 +137,7 @@ func TestStreamLimitIsAdvertised(t *testing.T) {
 func TestSocketOptions(t *testing.T) {
 	for _, reuse := range []bool{true, false} {
 		c := config.Config{ListenPeerURLs: []url.URL{mustURL(t, "http://"+freeport.On("127.0.0.1"))}}
+		c.Logger = slog.New(slog.DiscardHandler)
 		c.SocketOptions.ReusePort, c.SocketOptions.ReuseAddress = reuse, reuse
 		first, err := listen.Open(&c, listen.TLSConfigs{})
 		if err != nil {

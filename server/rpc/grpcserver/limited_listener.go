@@ -9,16 +9,40 @@ import (
 	"syscall"
 )
 
-// LimitListener returns a listener that accepts at most n connections at a time.
-func LimitListener(l net.Listener, n int) *LimitedListener {
-	return &LimitedListener{Listener: l, connSemaphore: make(chan struct{}, n), openConns: map[*limitedConn]struct{}{}}
+// ConnLimit limits the open connections of several listeners together.
+type ConnLimit struct {
+	// semaphore has a slot for each open connection, and for each listener that waits for one.
+	semaphore chan struct{}
+	onReached func()
+}
+
+// NewConnLimit returns a limit of n connections. onReached is called whenever a listener has to wait, possibly
+// concurrently.
+func NewConnLimit(n int, onReached func()) *ConnLimit {
+	return &ConnLimit{semaphore: make(chan struct{}, n), onReached: onReached}
+}
+
+func (l *ConnLimit) acquire() {
+	select {
+	case l.semaphore <- struct{}{}:
+	default:
+		l.onReached()
+		l.semaphore <- struct{}{}
+	}
+}
+
+func (l *ConnLimit) release() { <-l.semaphore }
+
+// LimitListener returns a listener that accepts no connection while the limit is reached.
+func LimitListener(l net.Listener, limit *ConnLimit) *LimitedListener {
+	return &LimitedListener{Listener: l, limit: limit, openConns: map[*limitedConn]struct{}{}}
 }
 
 // LimitedListener is a net.Listener that limits and tracks its open connections. The connections implement
 // syscall.Conn, so that the server can read from their sockets directly.
 type LimitedListener struct {
 	net.Listener
-	connSemaphore chan struct{} // semaphore with one slot per open connection
+	limit *ConnLimit
 
 	mu sync.Mutex
 	// openConns holds the open connections.
@@ -29,10 +53,10 @@ type LimitedListener struct {
 
 // Accept implements net.Listener.
 func (l *LimitedListener) Accept() (net.Conn, error) {
-	l.connSemaphore <- struct{}{}
+	l.limit.acquire()
 	nc, err := l.Listener.Accept()
 	if err != nil {
-		<-l.connSemaphore
+		l.limit.release()
 		return nil, err
 	}
 	c := &limitedConn{Conn: nc, listener: l}
@@ -71,7 +95,7 @@ func (c *limitedConn) Close() error {
 	defer c.listener.mu.Unlock()
 	if _, open := c.listener.openConns[c]; open {
 		delete(c.listener.openConns, c)
-		<-c.listener.connSemaphore
+		c.listener.limit.release()
 	}
 	return err
 }

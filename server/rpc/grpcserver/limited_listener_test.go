@@ -13,7 +13,7 @@ func TestLimitListener(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := LimitListener(inner, 2)
+	l := LimitListener(inner, NewConnLimit(2, func() {}))
 	defer l.CloseAll()
 	accepted := make(chan net.Conn, 4)
 	go func() {
@@ -51,5 +51,38 @@ func TestLimitListener(t *testing.T) {
 	}
 	if c, open := <-accepted; open {
 		t.Errorf("a connection after the end: %v", c.RemoteAddr())
+	}
+}
+
+func TestListenersShareALimit(t *testing.T) {
+	reached := make(chan struct{}, 1)
+	limit := NewConnLimit(1, func() { reached <- struct{}{} })
+	accepted := make(chan net.Conn)
+	for range 2 {
+		inner, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		l := LimitListener(inner, limit)
+		defer l.CloseAll()
+		client, err := net.Dial("tcp", inner.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		go func() {
+			c, _ := l.Accept()
+			accepted <- c
+		}()
+	}
+	first := <-accepted
+	select {
+	case <-accepted:
+		t.Fatal("each listener has accepted a connection")
+	case <-reached:
+	}
+	_ = first.Close()
+	if <-accepted == nil {
+		t.Error("the other listener has failed")
 	}
 }

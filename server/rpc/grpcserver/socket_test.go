@@ -19,7 +19,7 @@ func TestSocketOfAcceptedConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := cmux.New(LimitListener(l, 1))
+	m := cmux.New(LimitListener(l, NewConnLimit(1, func() {})))
 	all, done := m.Match(cmux.Any()), make(chan error, 1)
 	go func() { done <- m.Serve() }()
 	t.Cleanup(func() {
