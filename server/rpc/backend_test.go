@@ -50,6 +50,9 @@ const (
 
 // member is a single-member Backend that applies proposals immediately.
 type member struct {
+	// beforeRenewals, if set, stands for the quorum round of a renewal.
+	beforeRenewals atomic.Pointer[func()]
+
 	m   *state.Machine
 	hub *watch.Hub
 
@@ -248,19 +251,28 @@ func (b *member) raiseLevel(ctx context.Context, to state.FeatureLevel) error {
 	return errors.Join(r.Err, err)
 }
 
-// RenewLease revokes an expired lease and reports it as not found, as a leader does.
-func (b *member) RenewLease(ctx context.Context, id lease.ID) (int64, error) {
-	ttl, err := b.m.Leases().Renew(id, time.Now())
-	if !errors.Is(err, lease.ErrExpired) {
-		return ttl, err
+// RenewLeases revokes an expired lease and reports it as not found, as a leader does.
+func (b *member) RenewLeases(ctx context.Context, ids []lease.ID) ([]int64, error) {
+	if wait := b.beforeRenewals.Load(); wait != nil {
+		(*wait)()
 	}
-	if _, _, err := b.Propose(ctx, state.NewLeaseExpireCommand(b.Status().Term, []lease.ID{id})); err != nil {
-		return 0, err
+	ttls := make([]int64, len(ids))
+	for i, id := range ids {
+		var err error
+		if ttls[i], err = b.m.Leases().Renew(id, time.Now()); errors.Is(err, lease.ErrExpired) {
+			_, _, err = b.Propose(ctx, state.NewLeaseExpireCommand(b.Status().Term, []lease.ID{id}))
+		}
+		if err != nil && !errors.Is(err, lease.ErrNotFound) {
+			return nil, err
+		}
 	}
-	return 0, lease.ErrNotFound
+	return ttls, nil
 }
 
 func (b *member) TryRenewLease(id lease.ID) (int64, bool) {
+	if b.beforeRenewals.Load() != nil {
+		return 0, false
+	}
 	ttl, err := b.m.Leases().Renew(id, time.Now())
 	return ttl, err == nil
 }
@@ -279,9 +291,9 @@ func (b *member) LeaderChanged() <-chan struct{} {
 func (b *member) set(change func(*raftgroup.Status)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	leader := b.status.LeaderID
+	old := b.status
 	change(&b.status)
-	if b.status.LeaderID != leader {
+	if b.status.LeaderID != old.LeaderID {
 		close(b.changed)
 		b.changed = make(chan struct{})
 	}

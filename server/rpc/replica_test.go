@@ -116,17 +116,16 @@ func (r forwardingReplica) renew(t *testing.T, id int64) (ttlSeconds int64, _ er
 
 func TestReplicaForwardsRenewalsConcurrentlyAndRespondsInOrder(t *testing.T) {
 	const leases = 50
-	r, arrived, allArrived := serveForwardingReplica(t, 1), new(atomic.Int32), make(chan struct{})
-	awaitAll := func(ctx context.Context) {
-		if arrived.Add(1) == leases {
-			close(allArrived)
+	r := serveForwardingReplica(t, 1)
+	// The renewals that arrive during one round trip to the source share the next.
+	var inFlight, roundTrips atomic.Int32
+	r.source.onRenewal.Store(new(func(context.Context) {
+		if inFlight.Add(1) == 1 {
+			roundTrips.Add(1)
 		}
-		select {
-		case <-allArrived:
-		case <-ctx.Done():
-		}
-	}
-	r.source.onRenewal.Store(&awaitAll)
+		time.Sleep(100 * time.Millisecond)
+		inFlight.Add(-1)
+	}))
 	stream, err := pb.NewLeaseClient(r.conn).LeaseKeepAlive(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -139,6 +138,9 @@ func TestReplicaForwardsRenewalsConcurrentlyAndRespondsInOrder(t *testing.T) {
 		if resp, err := stream.Recv(); err != nil || resp.ID != id || resp.TTL != stubLeaseTTLSeconds {
 			t.Fatalf("response %d is %v, %v", id, resp, err)
 		}
+	}
+	if n := roundTrips.Load(); n > leases/5 {
+		t.Errorf("%d round trips", n)
 	}
 }
 

@@ -212,6 +212,8 @@ type Driver struct {
 	cutOffDetector cutOffDetector
 	writeLoad      groupWriteLoad
 	proposalTimer  proposalTimeoutTimer
+	// renewalForwarder is used only on a follower.
+	renewalForwarder renewalForwarder
 	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine.
 	groupSync groupSyncState
 	tickCount uint64

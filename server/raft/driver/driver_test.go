@@ -5,8 +5,10 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -25,6 +27,17 @@ import (
 
 // TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// withFakeTime runs test in a synctest bubble. A timer cannot enter or leave one, so two collections empty timerPool.
+func withFakeTime(t *testing.T, test func(*testing.T)) {
+	emptyPool := func() {
+		runtime.GC()
+		runtime.GC()
+	}
+	emptyPool()
+	defer emptyPool()
+	synctest.Test(t, test)
+}
 
 // noPeers is the transport of a member that cannot reach any peer.
 type noPeers struct{ sent atomic.Int64 }

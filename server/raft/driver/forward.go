@@ -25,13 +25,17 @@ const (
 	// These two requests are for leases outside the default keyspace. Their body is a leaseRequest.
 	peerCallKeyspaceLeaseRenew = "keyspace/lease/renew"
 	peerCallKeyspaceLeaseTTL   = "keyspace/lease/remaining"
+	// The body of these two is a list of renewalBatch. Only the second waits for the commits that a renewal may need,
+	// and it takes one batch.
+	peerCallSharedRenewals = "leases/try-renew"
+	peerCallRenewals       = "leases/renew"
 )
 
 // idempotentPeerCalls is the set of forwarded requests that are safe to execute twice, on the old and on the
 // new leader.
 var idempotentPeerCalls = map[string]bool{
 	peerCallLeaseRenew: true, peerCallLeaseTTL: true, peerCallLearnerReady: true, peerCallKeyspaceLeaseRenew: true,
-	peerCallKeyspaceLeaseTTL: true, peerCallLeaderTime: true,
+	peerCallKeyspaceLeaseTTL: true, peerCallLeaderTime: true, peerCallSharedRenewals: true, peerCallRenewals: true,
 }
 
 // peerCallResponse is the response to a forwarded request.
@@ -45,6 +49,8 @@ type peerCallResponse struct {
 	Hash *KeysHash `json:"hash,omitempty"`
 	// LeaseTTLMillis is the result of peerCallLeaseRenew and peerCallLeaseTTL.
 	LeaseTTLMillis int64 `json:"ttl_millis,omitempty"`
+	// Renewals is the result of peerCallSharedRenewals and peerCallRenewals.
+	Renewals []renewalResult `json:"renewals,omitempty"`
 	// LeaderTimeUnixMillis is the result of peerCallLeaderTime.
 	LeaderTimeUnixMillis int64          `json:"unix_millis,omitempty"`
 	Members              []state.Member `json:"members,omitempty"`
@@ -160,6 +166,17 @@ func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) pe
 		if err = json.Unmarshal(body, &r); err == nil {
 			resp, err = d.serveLeaseRequest(ctx, kind, r)
 		}
+	case peerCallSharedRenewals:
+		var batches []renewalBatch
+		if err = json.Unmarshal(body, &batches); err == nil {
+			resp.Renewals, err = d.serveSharedRenewals(ctx, batches)
+		}
+	case peerCallRenewals:
+		var batches [1]renewalBatch
+		if err = json.Unmarshal(body, &batches); err == nil {
+			resp.Renewals = make([]renewalResult, 1)
+			resp.Renewals[0].TTLSeconds, err = d.serveRenewals(ctx, batches[0])
+		}
 	case peerCallMemberChange:
 		var c state.MemberChange
 		if err = json.Unmarshal(body, &c); err == nil {
@@ -195,6 +212,15 @@ func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) pe
 	return resp
 }
 
+func (d *Driver) serveLeaseRequest(ctx context.Context, kind string, r leaseRequest) (peerCallResponse, error) {
+	serve := d.serveLeaseTTL
+	if kind == peerCallLeaseRenew || kind == peerCallKeyspaceLeaseRenew {
+		serve = d.serveSingleRenewal
+	}
+	ttl, err := serve(ctx, r)
+	return peerCallResponse{LeaseTTLMillis: ttl.Milliseconds()}, err
+}
+
 func errorTextForPeer(err error) string {
 	for _, f := range knownRemoteErrors {
 		if errors.Is(err, f) {
@@ -204,14 +230,17 @@ func errorTextForPeer(err error) string {
 	return err.Error()
 }
 
-func (a peerCallResponse) err() error {
-	if a.Error == "" {
+func (a peerCallResponse) err() error { return errorFromPeer(a.Error) }
+
+// errorFromPeer is the inverse of errorTextForPeer.
+func errorFromPeer(text string) error {
+	if text == "" {
 		return nil
 	}
 	for _, f := range knownRemoteErrors {
-		if f.Error() == a.Error {
+		if f.Error() == text {
 			return f
 		}
 	}
-	return fmt.Errorf("%w: %s", errRejectedByPeer, a.Error)
+	return fmt.Errorf("%w: %s", errRejectedByPeer, text)
 }

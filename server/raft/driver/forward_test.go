@@ -25,7 +25,7 @@ func (s *unresponsiveLeader) Call(ctx context.Context, to uint64, _ string, _ []
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return []byte(`{"ttl_millis":9000}`), nil
+	return []byte(`{"renewals":[{"ttls":[9]}]}`), nil
 }
 
 // A lease renewal to which the old leader does not respond is retried on the new leader.
@@ -39,7 +39,7 @@ func TestRenewalGoesToTheNextLeader(t *testing.T) {
 	}
 	renewed := make(chan int64, 1)
 	go func() {
-		ttl, err := d.RenewLease(t.Context(), 7)
+		ttl, err := renew(t, d, 7)
 		if err != nil {
 			t.Error(err)
 		}

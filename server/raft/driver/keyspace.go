@@ -275,9 +275,11 @@ func (k *Keyspace) CanReadNow() bool {
 	return loc.Driver.CanReadNow() && !loc.isStale()
 }
 
-// RenewLease resets a lease in this keyspace to its full TTL, and returns the TTL.
-func (k *Keyspace) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error) {
-	return retryAfterMove(ctx, k, func(loc *keyspaceLocation) (int64, error) { return loc.renewLease(ctx, loc.keyspaceID, id) })
+// RenewLeases renews leases in this keyspace, like Driver.RenewLeases.
+func (k *Keyspace) RenewLeases(ctx context.Context, ids []lease.ID) (ttlSeconds []int64, err error) {
+	return retryAfterMove(ctx, k, func(loc *keyspaceLocation) ([]int64, error) {
+		return loc.renewLeases(ctx, renewalBatch{loc.keyspaceID, ids})
+	})
 }
 
 // LeaseRemaining returns the remaining TTL of a lease in this keyspace.

@@ -75,14 +75,18 @@ func (d *Driver) isLeaseCheckpointSettled(p *leaseCheckpointProposal, appliedTer
 	return true
 }
 
-// clearLeaseCheckpoint commits the removal of a lease's checkpoint. It does so even if this member writes no
+// clearLeaseCheckpoints commits the removal of leases' checkpoints. It does so even if this member writes no
 // checkpoints, because an earlier leader or a restore may have. A checkpoint implies the feature level.
-func (d *Driver) clearLeaseCheckpoint(ctx context.Context, r leaseRequest) error {
-	c := state.NewLeaseCheckpointCommand(0, []lease.Checkpoint{{ID: r.LeaseID}})
-	c.Keyspace = r.KeyspaceID
+func (d *Driver) clearLeaseCheckpoints(ctx context.Context, keyspace state.KeyspaceID, ids []lease.ID) error {
+	cleared := make([]lease.Checkpoint, len(ids))
+	for i, id := range ids {
+		cleared[i].ID = id
+	}
+	c := state.NewLeaseCheckpointCommand(0, cleared)
+	c.Keyspace = keyspace
 	err := d.proposeAndCheckResult(ctx, c)
 	if errors.Is(err, state.ErrKeyspaceMoving) {
-		return state.ErrKeyspaceNotFound // as in tryServeLeaseRequest, so that the renewal follows the keyspace
+		return state.ErrKeyspaceNotFound // as in runningLeases, so that the renewal follows the keyspace
 	}
 	return err
 }

@@ -52,7 +52,7 @@ func TestLeaseCheckpointsNeedGateAndLevel(t *testing.T) {
 		if hasCheckpoint() != c.want {
 			t.Errorf("%+v: the lease has a checkpoint: %v", c, !c.want)
 		}
-		if ttl, err := d.RenewLease(t.Context(), 7); err != nil || ttl != 3600 {
+		if ttl, err := renew(t, d, 7); err != nil || ttl != 3600 {
 			t.Errorf("%+v: renewed for %d s: %v", c, ttl, err)
 		}
 	}

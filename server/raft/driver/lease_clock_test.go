@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/raft/raftgroup"
-	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
@@ -55,8 +53,8 @@ func TestLeaseClockPausesWhileApplyStalls(t *testing.T) {
 	if r, _, err := d.Propose(t.Context(), state.Command{Kind: state.KindLeaseGrant, Body: grant}); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	if _, err := d.RenewLease(t.Context(), 7); err != nil {
-		t.Fatal(err)
+	if ttl, err := renew(t, d, 7); ttl == 0 || err != nil {
+		t.Fatal(ttl, err)
 	}
 	a.stallNext.Store(true)
 	written := make(chan error, 1)
@@ -107,8 +105,8 @@ func TestLeaseIsRevokedBeforeExpiryIsReported(t *testing.T) {
 		left, err = d.LeaseRemaining(t.Context(), 7)
 	}
 	time.Sleep(2 * time.Millisecond) // the remaining TTL is rounded down, so wait until the lease has really expired
-	if _, err := d.RenewLease(t.Context(), 7); !errors.Is(err, lease.ErrNotFound) {
-		t.Errorf("renewing it: %v", err)
+	if ttl, err := renew(t, d, 7); ttl != 0 || err != nil {
+		t.Errorf("renewed for %d s: %v", ttl, err)
 	}
 	if n := d.Machine().Leases().Len(); n > 0 {
 		t.Error("the lease is still there")

@@ -57,51 +57,30 @@ type leaseRequest struct {
 	LeaseID    lease.ID         `json:"lease"`
 }
 
-// leaseRevokePollInterval is how often a keep-alive request for an expired lease checks whether the lease has
-// been revoked.
-const leaseRevokePollInterval = 20 * time.Millisecond
-
-// serveLeaseRequest serves a lease request on the leader. As in etcd, the response to a keep-alive for an expired
-// lease is delayed until the lease and its keys are deleted. If the leader changes first, the new leader
-// responds. A keep-alive for a lease with a checkpoint first clears the checkpoint.
-func (d *Driver) serveLeaseRequest(ctx context.Context, kind string, r leaseRequest) (peerCallResponse, error) {
-	for {
-		a, err := d.tryServeLeaseRequest(ctx, kind, r)
-		if errors.Is(err, lease.ErrCheckpointed) {
-			if err = d.clearLeaseCheckpoint(ctx, r); err == nil {
-				continue
-			}
-		}
-		if !errors.Is(err, lease.ErrExpired) {
-			return a, err
-		}
-		select {
-		case <-time.After(leaseRevokePollInterval):
-		case <-ctx.Done():
-			return peerCallResponse{}, ctx.Err()
-		}
+// serveLeaseTTL returns the remaining TTL of a lease, on the leader.
+func (d *Driver) serveLeaseTTL(ctx context.Context, r leaseRequest) (time.Duration, error) {
+	if err := d.confirmLeadershipForLeases(ctx); err != nil {
+		return 0, err
 	}
+	leases, err := d.runningLeases(r.KeyspaceID)
+	if err != nil {
+		return 0, err
+	}
+	return leases.RemainingTTL(r.LeaseID, d.leaseClockNow())
 }
 
-func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseRequest) (peerCallResponse, error) {
-	if err := d.confirmLeadershipForLeases(ctx); err != nil {
-		return peerCallResponse{}, err
-	}
-	k := d.stateMachine.Load().KeyspaceByID(r.KeyspaceID)
+// runningLeases returns the leases of a keyspace, or an error if they do not count down in this group.
+func (d *Driver) runningLeases(id state.KeyspaceID) (*lease.Registry, error) {
+	k := d.stateMachine.Load().KeyspaceByID(id)
 	// A keyspace that is frozen for a move counts as not found, because its leases may already be counting down
 	// in the target group, where a renewal here would have no effect.
 	if k == nil || !k.IsServable() || k.Stage() != state.StageLive {
-		return peerCallResponse{}, state.ErrKeyspaceNotFound
+		return nil, state.ErrKeyspaceNotFound
 	}
 	if k.Replication().IsFenced() {
-		return peerCallResponse{}, state.ErrFenced
+		return nil, state.ErrFenced
 	}
-	if kind == peerCallLeaseRenew || kind == peerCallKeyspaceLeaseRenew {
-		ttl, err := k.Leases().Renew(r.LeaseID, d.leaseClockNow())
-		return peerCallResponse{LeaseTTLMillis: ttl * 1000}, err
-	}
-	remaining, err := k.Leases().RemainingTTL(r.LeaseID, d.leaseClockNow())
-	return peerCallResponse{LeaseTTLMillis: remaining.Milliseconds()}, err
+	return k.Leases(), nil
 }
 
 // confirmLeadershipForLeases returns once this member has confirmed that it is the leader and may renew leases, or
@@ -128,38 +107,6 @@ func (d *Driver) confirmLeadershipForLeases(ctx context.Context) error {
 			return nil
 		}
 	}
-}
-
-// RenewLease resets a lease to its full TTL, and returns the TTL.
-func (d *Driver) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error) {
-	return d.renewLease(ctx, state.DefaultKeyspace, id)
-}
-
-// renewLease renews a lease in a keyspace. A follower forwards the request to the leader. The leader, which
-// serves all renewals of the cluster, handles its own directly to avoid the cost of JSON encoding.
-func (d *Driver) renewLease(ctx context.Context, keyspace state.KeyspaceID, id lease.ID) (ttlSeconds int64, err error) {
-	if d.raftGroup.Status().IsLeader() {
-		a, err := d.serveLeaseRequest(ctx, peerCallLeaseRenew, leaseRequest{keyspace, id})
-		if !errors.Is(err, lease.ErrNotPrimary) {
-			return a.LeaseTTLMillis / 1000, err
-		}
-	}
-	a, err := d.forwardLeaseRequest(ctx, peerCallLeaseRenew, peerCallKeyspaceLeaseRenew, leaseRequest{keyspace, id})
-	return a.LeaseTTLMillis / 1000, err
-}
-
-// TryRenewLease renews a lease if that is possible without blocking, which is the case when this member is
-// the leader and the only voter. ok reports whether the lease was renewed.
-func (d *Driver) TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool) {
-	return d.tryRenewLease(d.stateMachine.Load().Leases(), id)
-}
-
-func (d *Driver) tryRenewLease(leases *lease.Registry, id lease.ID) (ttlSeconds int64, ok bool) {
-	if !d.CanReadNow() {
-		return 0, false
-	}
-	ttl, err := leases.Renew(id, d.leaseClockNow())
-	return ttl, err == nil
 }
 
 // LeaseRemaining returns the remaining TTL of a lease.

@@ -50,13 +50,14 @@ type Backend interface {
 	MemberFeatureLevels(ctx context.Context) []state.MemberFeatureLevels
 	// FinishUpgrade raises the cluster to the newest feature level.
 	FinishUpgrade(ctx context.Context) (state.FeatureLevel, error)
-	// RenewLease renews a lease. It is forwarded to the leader, whose clock decides when leases expire.
-	RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error)
+	// RenewLeases renews leases, and returns their TTLs, with 0 for a lease that does not exist. It is forwarded to the
+	// leader, whose clock decides when leases expire.
+	RenewLeases(ctx context.Context, ids []lease.ID) (ttlSeconds []int64, err error)
 	// LeaseRemaining returns the time until a lease expires. It is forwarded to the leader too.
 	LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error)
-	// TryRenewLease is the non-blocking form of RenewLease. ok is false if the renewal would block.
+	// TryRenewLease is the non-blocking form of RenewLeases. ok is false if the renewal would block.
 	TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool)
-	// LeaderChanged returns a channel that is closed when the leader changes.
+	// LeaderChanged returns a channel that is closed when the leader or Status.ServingState changes.
 	LeaderChanged() <-chan struct{}
 }
 

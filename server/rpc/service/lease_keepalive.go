@@ -1,10 +1,12 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
-	"sync/atomic"
+	"slices"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -18,37 +20,32 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// LeaseKeepAlive serves the stream on a separate goroutine, so that the handler can return while that
-// goroutine is blocked in RecvMsg. The goroutine exits when the RPC ends.
+// maxConcurrentSourceRenewals limits the renewals of one stream that a replica forwards concurrently.
+const maxConcurrentSourceRenewals = 256
+
+// LeaseKeepAlive renews all leases that are waiting together, and responds in order. A client renews all of its leases
+// over one stream, so a round trip for each in turn would let them expire. A second goroutine reads the requests and
+// exits when the RPC ends.
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	ctx, cancel := context.WithCancel(stream.Context())
+	ctx, cancel := context.WithCancel(authz.WithIdentityCache(stream.Context()))
 	defer cancel()
-	p := &renewalPipeline{failed: make(chan error, 1)}
-	done := make(chan error, 1)
-	go func() {
-		err := s.serveKeepAliveStream(ctx, stream, p)
-		if p.drain(ctx) {
-			done <- err
-		}
-	}()
-	select {
-	case err := <-done:
-		return err
-	case err := <-p.failed:
-		return err
-	case <-ctx.Done():
+	queue := newRenewalQueue()
+	if call.MetadataFromContext(ctx).AllowsInlineMessages() {
+		s.enableRenewalOnReaderGoroutine(ctx, queue)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- s.receiveRenewals(ctx, stream, queue) }()
+	r := &renewalResponder{leaseServer: s, stream: stream, response: pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}}
+	err := r.respondUntilEnded(ctx, queue, ended)
+	if err != nil && ctx.Err() != nil {
 		return rpcerr.FromContext(ctx)
 	}
+	return err
 }
 
-func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, p *renewalPipeline) error {
-	// The request and response are reused for every message, because nothing retains them.
+// receiveRenewals queues the client's requests until the client closes its send side.
+func (s *leaseServer) receiveRenewals(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, queue *renewalQueue) error {
 	r := new(pb.LeaseKeepAliveRequest)
-	resp := &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	if call.MetadataFromContext(ctx).AllowsInlineMessages() {
-		s.enableRenewalOnReaderGoroutine(ctx, p)
-	}
-	ctx = authz.WithIdentityCache(ctx)
 	for {
 		err := stream.RecvMsg(r)
 		if errors.Is(err, io.EOF) {
@@ -58,36 +55,28 @@ func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream pb.Lease_
 			s.member.RequestMetrics.ObserveStreamError(ctx, "receive", "lease-keepalive", err)
 			return err
 		}
-		if s.isReplica() || !p.isIdle() {
-			id := r.ID
-			resp := &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-			err = p.start(ctx, func() error { return s.renewLease(ctx, id, resp, true) },
-				func() error { return s.sendRenewal(ctx, stream, resp) })
-		} else if err = s.renewLease(ctx, r.ID, resp, true); err == nil {
-			err = s.sendRenewal(ctx, stream, resp)
-		}
-		if err != nil {
+		if err := queue.add(ctx, lease.ID(r.ID)); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *leaseServer) sendRenewal(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, resp *pb.LeaseKeepAliveResponse) error {
-	err := stream.Send(resp)
-	if err != nil {
-		s.member.RequestMetrics.ObserveStreamError(ctx, "send", "lease-keepalive", err)
-	}
-	return err
-}
-
 // enableRenewalOnReaderGoroutine lets the goroutine that reads the connection renew leases, as long as that does not block.
 // Waking the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
-func (s *leaseServer) enableRenewalOnReaderGoroutine(ctx context.Context, p *renewalPipeline) {
+func (s *leaseServer) enableRenewalOnReaderGoroutine(ctx context.Context, queue *renewalQueue) {
 	counted := call.MethodFromContext(ctx).Metrics
 	r := new(pb.LeaseKeepAliveRequest)
 	resp := &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	grpcserver.SetInlineMessageHandler(ctx, func(message, to []byte) ([]byte, bool) {
-		if !p.isIdle() || proto.Unmarshal(message, r) != nil || s.renewLease(ctx, r.ID, resp, false) != nil {
+		// The permission check visits every key of the lease, which is too slow for this goroutine.
+		k := s.backend.Keyspace()
+		if !queue.isIdle() || k.Auth().Enabled() || !k.Replication().IsWritable() || proto.Unmarshal(message, r) != nil {
+			return nil, false
+		}
+		s.fillRenewalHeader(resp.Header)
+		resp.ID = r.ID
+		var renewed bool
+		if resp.TTL, renewed = s.backend.TryRenewLease(lease.ID(r.ID)); !renewed {
 			return nil, false
 		}
 		s.member.Codec.ReceivedBytes.Add(uint64(len(message)))
@@ -98,117 +87,125 @@ func (s *leaseServer) enableRenewalOnReaderGoroutine(ctx context.Context, p *ren
 	})
 }
 
-// renewLease renews a lease and fills in resp. If mayBlock is false and the renewal would block, renewLease
-// returns call.ErrWouldBlock.
-func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
-	var grant authz.Grant
-	if s.backend.Keyspace().Auth().Enabled() {
-		// The permission check visits every key of the lease, which is too slow for the goroutine that reads
-		// the connection.
-		if !mayBlock {
-			return call.ErrWouldBlock
+// fillRenewalHeader must be called before the renewal. Otherwise the lease could be revoked in between, and the
+// response would report it as alive at a revision after its revocation.
+func (s *leaseServer) fillRenewalHeader(h *pb.ResponseHeader) {
+	h.Revision = s.backend.Keyspace().KV().Rev()
+	s.fillResponseHeader(h)
+}
+
+// renewalResponder renews the leases of one stream and sends the responses.
+type renewalResponder struct {
+	*leaseServer
+	stream pb.Lease_LeaseKeepAliveServer
+	// response is reused for every message, because nothing retains it.
+	response pb.LeaseKeepAliveResponse
+}
+
+// respondUntilEnded returns the error from ended once the requests before it have their responses.
+func (r *renewalResponder) respondUntilEnded(ctx context.Context, queue *renewalQueue, ended <-chan error) error {
+	for {
+		select {
+		case <-queue.addedCh:
+			ids := queue.take()
+			if err := r.renew(ctx, ids); err != nil {
+				return err
+			}
+			queue.markAnswered(len(ids))
+		case err := <-ended:
+			return cmp.Or(r.renew(ctx, queue.take()), err)
+		case <-ctx.Done():
+			return ctx.Err()
 		}
-		if grant, err = s.authorizer.Authorize(ctx, func(users *auth.State, identity auth.Identity) error {
-			return s.checkRenewPermission(users, identity, id)
-		}); err != nil {
+	}
+}
+
+// renew responds for each lease, up to the first one that fails.
+func (r *renewalResponder) renew(ctx context.Context, ids []lease.ID) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	grant, permitted, err := r.authorize(ctx, ids)
+	if err != nil {
+		return cmp.Or(r.renew(ctx, ids[:permitted]), err)
+	}
+	if !r.isReplica() {
+		return r.renewInCluster(ctx, ids)
+	}
+	for chunk := range slices.Chunk(ids, maxConcurrentSourceRenewals) {
+		if err := r.renewOnSource(ctx, grant.Identity, chunk); err != nil {
 			return err
 		}
 	}
-	// Read the revision before renewing. If it were read afterwards, the lease could be revoked in between,
-	// and the response would report it as alive at a revision after its revocation.
-	resp.Header.Revision = s.backend.Keyspace().KV().Rev()
-	resp.ID = id
-	s.fillResponseHeader(resp.Header)
-	var renewed bool
-	if s.backend.Keyspace().Replication().IsWritable() {
-		if resp.TTL, renewed = s.backend.TryRenewLease(lease.ID(id)); renewed {
-			return nil
-		}
+	return nil
+}
+
+// authorize requires write permission on all keys attached to the leases. permitted counts the leading leases that the
+// caller may renew.
+func (r *renewalResponder) authorize(ctx context.Context, ids []lease.ID) (grant authz.Grant, permitted int, err error) {
+	if !r.backend.Keyspace().Auth().Enabled() {
+		return grant, len(ids), nil
 	}
-	if !mayBlock {
-		return call.ErrWouldBlock
-	}
-	if s.isReplica() {
-		if resp.TTL, err = s.member.Replicas.RenewLease(ctx, s.backend, grant.Identity, id); !errors.Is(err, replication.ErrNotReplica) {
+	grant, err = r.authorizer.Authorize(ctx, func(users *auth.State, identity auth.Identity) error {
+		if err := users.CheckCallerAuthenticated(identity); err != nil {
 			return err
 		}
-	}
-	if resp.TTL, err = s.backend.RenewLease(ctx, lease.ID(id)); err != nil && !errors.Is(err, lease.ErrNotFound) {
+		keysOf := newLeaseKeysLookup(r.backend.Keyspace())
+		for _, id := range ids {
+			if err := users.CheckLeaseWrite(identity, int64(id), keysOf); err != nil {
+				return err
+			}
+			permitted++
+		}
+		return nil
+	})
+	return grant, permitted, err
+}
+
+func (r *renewalResponder) renewInCluster(ctx context.Context, ids []lease.ID) error {
+	r.fillRenewalHeader(r.response.Header)
+	ttlSeconds, err := r.backend.RenewLeases(ctx, ids)
+	if err != nil {
 		return rpcerr.ToGRPC(err)
 	}
+	for i, id := range ids {
+		if err := r.send(ctx, id, ttlSeconds[i]); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// checkRenewPermission requires write permission on all keys attached to the lease.
-func (s *leaseServer) checkRenewPermission(users *auth.State, identity auth.Identity, id int64) error {
-	if err := users.CheckCallerAuthenticated(identity); err != nil {
-		return err
+// renewOnSource forwards a replica's renewals concurrently.
+func (r *renewalResponder) renewOnSource(ctx context.Context, caller auth.Identity, ids []lease.ID) error {
+	r.fillRenewalHeader(r.response.Header)
+	ttlSeconds := make([]int64, len(ids))
+	errs := make([]error, len(ids))
+	var calls sync.WaitGroup
+	for i, id := range ids {
+		calls.Go(func() { ttlSeconds[i], errs[i] = r.member.Replicas.RenewLease(ctx, r.backend, caller, int64(id)) })
 	}
-	return users.CheckLeaseWrite(identity, id, newLeaseKeysLookup(s.backend.Keyspace()))
-}
-
-// maxPipelinedRenewals limits the renewals of one stream that a replica forwards concurrently.
-const maxPipelinedRenewals = 256
-
-// renewalPipeline runs the renewals of one stream concurrently, and sends their responses in order. A client renews
-// all of its leases over one stream, so a round trip to a replica's source for each in turn would let them expire.
-// Only the goroutine that receives from the stream calls start and drain.
-type renewalPipeline struct {
-	// failed receives the first error. No response is sent after it.
-	failed chan error
-	// unsent counts the renewals whose responses have not been sent.
-	unsent atomic.Int32
-	// semaphore and lastSent are nil until the first start. lastSent is closed once the latest response is sent.
-	semaphore, lastSent chan struct{}
-}
-
-func (p *renewalPipeline) isIdle() bool { return p.unsent.Load() == 0 }
-
-// start calls renew on a new goroutine, and then send once all earlier responses are sent. It blocks while the
-// pipeline is full.
-func (p *renewalPipeline) start(ctx context.Context, renew, send func() error) error {
-	if p.semaphore == nil {
-		p.semaphore = make(chan struct{}, maxPipelinedRenewals)
+	calls.Wait()
+	for i, id := range ids {
+		if errors.Is(errs[i], replication.ErrNotReplica) {
+			return r.renewInCluster(ctx, ids[i:])
+		}
+		if errs[i] != nil {
+			return errs[i]
+		}
+		if err := r.send(ctx, id, ttlSeconds[i]); err != nil {
+			return err
+		}
 	}
-	select {
-	case p.semaphore <- struct{}{}:
-	case <-ctx.Done():
-		return rpcerr.FromContext(ctx)
-	}
-	previous := p.lastSent
-	sent := make(chan struct{})
-	p.lastSent = sent
-	p.unsent.Add(1)
-	go func() {
-		err := renew()
-		if !awaitSent(ctx, previous) {
-			return
-		}
-		if err == nil {
-			err = send()
-		}
-		if err != nil {
-			p.failed <- err
-			return
-		}
-		p.unsent.Add(-1)
-		close(sent)
-		<-p.semaphore
-	}()
 	return nil
 }
 
-// drain reports whether all responses are sent before ctx ends.
-func (p *renewalPipeline) drain(ctx context.Context) bool { return awaitSent(ctx, p.lastSent) }
-
-func awaitSent(ctx context.Context, sent <-chan struct{}) bool {
-	if sent == nil {
-		return true
+func (r *renewalResponder) send(ctx context.Context, id lease.ID, ttlSeconds int64) error {
+	r.response.ID = int64(id)
+	r.response.TTL = ttlSeconds
+	err := r.stream.Send(&r.response)
+	if err != nil {
+		r.member.RequestMetrics.ObserveStreamError(ctx, "send", "lease-keepalive", err)
 	}
-	select {
-	case <-sent:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"metastore.io/metastore/server/raft/driver"
 	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -98,18 +99,21 @@ func (w *world) renew(h *clientLease) {
 	if r == nil {
 		return
 	}
-	do := r.first.driver.RenewLease
+	do := r.first.driver.RenewLeases
 	if h.keyspace != w.oracle.defaultKeyspace {
 		in := r.handleFor(h.keyspace)
 		if in == nil {
 			return
 		}
-		do = in.RenewLease
+		do = in.RenewLeases
 	}
 	var began clockReadings
 	r.requestInLane(leaseLane, fmt.Sprintf("renew lease %x%s", h.id, h.keyspace), func(ctx context.Context) error {
 		began = w.readClocks()
-		_, err := do(ctx, h.id)
+		ttls, err := do(ctx, []lease.ID{h.id})
+		if err == nil && ttls[0] == 0 {
+			return lease.ErrNotFound
+		}
 		return err
 	}, func(err error) {
 		if err == nil {
