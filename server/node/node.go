@@ -100,7 +100,8 @@ func (n *Node) attachDataDir(dir *datadir.Dir) {
 	})
 }
 
-// Start starts a member and returns once it is serving clients. The context applies only to startup.
+// Start starts a member and returns once its client servers run. They may still hold gRPC connections while the member
+// catches up. The context applies only to startup.
 func Start(ctx context.Context, c config.Config) (*Node, error) {
 	if err := c.Validate(); err != nil {
 		return nil, &exit.Error{Code: exit.InvalidUsage, Err: err}
@@ -163,6 +164,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 			n.warnIfRestoredAlone()
 			n.waitForOldPeers(ctx, t.PeerDialer)
 		}
+		n.holdClientsUntilServing(background)
 	})
 	if err != nil {
 		return err
@@ -183,15 +185,17 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	return nil
 }
 
-// waitUntilReady blocks until the member should start serving clients: either it is ready, or it has had no
-// leader for so long that clients should get an error instead of waiting.
+// waitUntilReady blocks until the member should start its client servers: either it is ready, or it has not been for so
+// long that probes and clients should get an error instead of waiting.
 func (n *Node) waitUntilReady(ctx context.Context) {
 	timeout := time.NewTimer(maxElectionTimeoutsToAwaitLeader * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond)
 	defer timeout.Stop()
 	select {
 	case <-n.readyCh:
 	case <-timeout.C:
-		n.cfg.Logger.Warn("no leader yet; requests will fail until a leader is elected")
+		if n.firstGroupDriver.Status().LeaderID == 0 {
+			n.cfg.Logger.Warn("no leader yet; requests will fail until a leader is elected")
+		}
 	case <-n.firstGroupDriver.Done():
 	case <-n.removedCh:
 	case <-ctx.Done():
@@ -220,6 +224,7 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 	n.peerTransport = peer.New(peer.Config{
 		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer,
 		Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
+		ElectionTimeout: n.firstGroupDriver.ElectionTimeout(), OnElectionTimeout: n.raftGroups.RecordElectionTimeout,
 		OnOtherCluster: n.handleOtherCluster,
 	})
 	if err := n.checkLatentCorruptionAtStartup(ctx); err != nil {

@@ -62,6 +62,7 @@ func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 		NotServingDuringDefrag:  n.cfg.FeatureGates.Enabled(config.StopGRPCServiceOnDefrag),
 		EnableLatencyHistograms: n.cfg.MetricsLevel == "extensive",
 		MinLeaseTTLSeconds:      n.cfg.MinLeaseTTLSeconds(),
+		ServingState:            n.raftGroups.ServingState,
 		RedirectClients:         n.cfg.RedirectClients,
 		LeaderLossTimeout:       3 * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond,
 		SnapshotUploadDir:       n.dataDir.TmpPath(),

@@ -293,7 +293,7 @@ func (b *member) set(change func(*raftgroup.Status)) {
 	defer b.mu.Unlock()
 	old := b.status
 	change(&b.status)
-	if b.status.LeaderID != old.LeaderID {
+	if b.status.LeaderID != old.LeaderID || b.status.ServingState != old.ServingState {
 		close(b.changed)
 		b.changed = make(chan struct{})
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/call"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -22,6 +23,14 @@ type fullView struct{ server *Server }
 func (v fullView) SetStatusHeaders(ctx context.Context)       { v.server.setStatusHeaders(ctx) }
 func (fullView) RewriteMembers(context.Context, []*pb.Member) {}
 func (fullView) TopKeyspace(context.Context) string           { return "" }
+
+// ServingState covers all groups, because a load balancer that trusts the member's readiness sends it all tenants.
+func (v fullView) ServingState(ofGroup raftgroup.ServingState) raftgroup.ServingState {
+	if v.server.opts.ServingState == nil {
+		return ofGroup
+	}
+	return v.server.opts.ServingState()
+}
 
 func (v fullView) ExtendStatus(resp *pb.StatusResponse) {
 	if !v.server.servesTenants() {
@@ -69,6 +78,8 @@ func (tenantView) OtherKeyspaces() []*metastorepb.KeyspaceUsage { return nil }
 func (tenantView) TopKeyspace(ctx context.Context) string {
 	return call.MetadataFromContext(ctx).KeyspaceName
 }
+
+func (tenantView) ServingState(ofGroup raftgroup.ServingState) raftgroup.ServingState { return ofGroup }
 
 // BeginDefragment does not affect the member's health, because a tenant's Defragment is a no-op.
 func (tenantView) BeginDefragment() (end func()) { return func() {} }

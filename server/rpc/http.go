@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"strings"
@@ -23,10 +24,16 @@ import (
 type httpMemberAdapter struct {
 	service.Backend
 	services *service.Keyspace
+	view     clusterView
 }
 
 // ProbeRead implements httpapi.Member.
 func (m httpMemberAdapter) ProbeRead(ctx context.Context, serializable bool) error {
+	if !serializable {
+		if err := m.checkServingState(); err != nil {
+			return err
+		}
+	}
 	k, err := m.services.KeyspaceForRead(ctx, serializable)
 	if err != nil {
 		return err
@@ -39,6 +46,15 @@ func (m httpMemberAdapter) ProbeRead(ctx context.Context, serializable bool) err
 	_, err = k.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true, Limit: 1})
 	if err != nil && !errors.Is(err, mvcc.ErrRetired) { // a member stays healthy while a replica loads a snapshot
 		return rpcerr.ToGRPC(err)
+	}
+	return nil
+}
+
+// checkServingState leaves a member that is cut off to the probe's read, which outlasts an election.
+func (m httpMemberAdapter) checkServingState() error {
+	state := m.view.ServingState(m.Status().ServingState)
+	if state.IsFault() && state != raftgroup.CutOff {
+		return fmt.Errorf("the member %s", state)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package rpc
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/authz"
 	"metastore.io/metastore/server/rpc/dispatch"
 	"metastore.io/metastore/server/rpc/httpapi"
@@ -24,12 +25,19 @@ type keyspaceLimits interface {
 	service.Limits
 }
 
+// clusterView is implemented by fullView and tenantView.
+type clusterView interface {
+	service.ClusterView
+	// ServingState returns the state that decides the keyspace's readiness, given that of its Raft group.
+	ServingState(ofGroup raftgroup.ServingState) raftgroup.ServingState
+}
+
 // newKeyspace builds the API of a keyspace. Its HTTP endpoints expose the registry, to which it adds its metrics.
 func (s *Server) newKeyspace(
 	b service.Backend,
 	a *authz.Authorizer,
 	l keyspaceLimits,
-	v service.ClusterView,
+	v clusterView,
 	r *prometheus.Registry,
 ) *keyspace {
 	k := &keyspace{
@@ -40,7 +48,7 @@ func (s *Server) newKeyspace(
 	}
 	k.services.Register(k.target)
 	k.endpoints = httpapi.New(httpapi.Options{
-		Member:             httpMemberAdapter{b, k.services},
+		Member:             httpMemberAdapter{b, k.services, v},
 		MetricsRegistry:    r,
 		HealthCheckMetrics: s.healthCheckMetrics,
 		EtcdVersion:        EtcdVersion,

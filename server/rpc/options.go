@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/audit"
 	"metastore.io/metastore/server/rpc/authz"
 	"metastore.io/metastore/server/store/state"
@@ -63,8 +64,10 @@ type Options struct {
 	EnableLatencyHistograms bool
 	// MinLeaseTTLSeconds is the minimum lease TTL. Shorter requested TTLs are raised to it. The default is 1.
 	MinLeaseTTLSeconds int64
-	// RedirectClients sends etcd's Go clients to other members while this one is cut off.
+	// RedirectClients sends etcd's Go clients to other members while this one cannot serve.
 	RedirectClients bool
+	// ServingState returns that of the whole member, for its readiness. The default is that of the default keyspace.
+	ServingState func() raftgroup.ServingState
 	// LeaderLossTimeout is how long the member may be without a leader before it cancels the streams that
 	// require one (clientv3.WithRequireLeader). The default is 3 s, which is three election timeouts.
 	LeaderLossTimeout time.Duration

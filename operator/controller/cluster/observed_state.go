@@ -63,6 +63,7 @@ func toPlannerPod(p *corev1.Pod) plan.Pod {
 	}
 	if s := serverContainerStatus(p); s != nil && s.State.Running != nil {
 		f.StartedAt = s.State.Running.StartedAt.Time
+		f.PassedStartupProbe = s.Started != nil && *s.Started
 	} else if s != nil {
 		f.ExitCode = containerExitCode(s)
 	}

@@ -206,6 +206,9 @@ func (w *State) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
 	case p.Terminating:
 		return waitDecision(op, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout),
 			v1alpha1.ReasonPodTerminating, "waiting for pod %d to terminate", m.Ordinal)
+	case !m.Responsive && p.PassedStartupProbe: // A member serves no gRPC until it has caught up.
+		return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.LearnerJoinTimeout), v1alpha1.ReasonLearnerCatchingUp,
+			"waiting for learner %d to catch up", m.Ordinal)
 	case !m.Responsive:
 		return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), v1alpha1.ReasonMemberStarting,
 			"learner %d is starting%s", m.Ordinal, p.statusMessageSuffix())

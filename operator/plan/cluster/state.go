@@ -271,6 +271,8 @@ type Pod struct {
 	WasReady bool
 	// Running is true if the server container is running.
 	Running bool
+	// PassedStartupProbe is true once the server responds to probes. It may still hold gRPC connections.
+	PassedStartupProbe bool
 	// StartedAt is when the server container started, or zero if it is not running.
 	StartedAt time.Time
 	// ExitCode is the server's last exit code if it is not running, and 0 otherwise.

@@ -303,7 +303,8 @@ func (f fields) intoOrdinal(w *State, ordinal int) {
 			Unschedulable:          f.has("unscheduled"),
 			ViolatesTopologySpread: f.has("violates-spread"),
 			Running:                state == "ready" || state == "starting", StartedAt: f.ago("started", 0),
-			ExitCode: f.number("exit", 0), WaitingReason: f.text("waiting", ""),
+			PassedStartupProbe: f.has("alive"),
+			ExitCode:           f.number("exit", 0), WaitingReason: f.text("waiting", ""),
 			Terminating: f.has("ending"), TerminatingSince: f.ago("ending", 0), EvictionAdmitted: f.has("evicted"),
 			PendingRestartReason: map[string]RestartReason{
 				"": RestartForQuota, "grow": RestartForFileSystemResize, "grow-unused": RestartForOfflineExpansion, "no": "",

@@ -45,6 +45,7 @@ type Servers struct {
 	grpcGateway         *httpapi.Gateway
 	clientHTTPServers   []*http.Server
 	peerHTTPServers     []*http.Server
+	connGate            connGate
 	connMuxes           []cmux.CMux
 	tlsAcceptors        []*tlsAcceptor
 	serversWG           sync.WaitGroup
@@ -168,7 +169,7 @@ func (s *Servers) serveClients(e *listenEndpoint, h http.Handler) {
 			"address", e.listener.Addr().String())
 	}
 	if plainGRPC != nil {
-		s.serveInBackground(func() error { return s.grpcServer.Serve(plainGRPC) })
+		s.serveGRPC(plainGRPC)
 	}
 	if plainHTTP != nil {
 		s.clientHTTPServers = append(s.clientHTTPServers, s.serveHTTP(plainHTTP, h))
@@ -183,16 +184,22 @@ func (s *Servers) serveClientsOverTLS(l net.Listener, h http.Handler, withGRPC, 
 	a := newTLSAcceptor(l, s.tlsConfigs.clientListenerConfig, s.cfg.Logger, s.cfg.ClientTLS.HandshakeFailure)
 	a.http2Conns = newConnQueueListener(l.Addr())
 	s.tlsAcceptors = append(s.tlsAcceptors, a)
-	http2 := s.grpcServer
-	if !withGRPC {
-		http2 = s.httpOnlyHTTP2Server
+	if withGRPC {
+		s.serveGRPC(a.http2Conns)
+	} else {
+		s.serveInBackground(func() error { return s.httpOnlyHTTP2Server.Serve(a.http2Conns) })
 	}
-	s.serveInBackground(func() error { return http2.Serve(a.http2Conns) })
 	if withHTTP {
 		a.http1Conns = newConnQueueListener(l.Addr())
 		s.clientHTTPServers = append(s.clientHTTPServers, s.serveHTTP(a.http1Conns, h))
 	}
 	s.serveInBackground(a.serve)
+}
+
+func (s *Servers) serveGRPC(l net.Listener) {
+	gated := s.connGate.newListener(l)
+	s.serveInBackground(gated.run)
+	s.serveInBackground(func() error { return s.grpcServer.Serve(gated) })
 }
 
 // newHTTPErrorLogger returns the logger for the client errors that HTTP servers report.

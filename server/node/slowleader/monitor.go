@@ -3,7 +3,8 @@
 //
 // A leader pings the voters about once a second. Only if that is slow does it ask them to measure their round trips to
 // each other and to itself, and compares these (verdict.go). Overload follows the leadership, so a leader that uses all
-// its CPUs stays, and no member hands over while another has recently done so.
+// its CPUs or whose uplink is busy stays, and no member hands over while another has recently done so. A leader also
+// stays while a follower catches up: that fills its uplink, and the next leader would have to start the snapshot again.
 package slowleader
 
 import (
@@ -40,6 +41,8 @@ type Cluster interface {
 	CallLatency(ctx context.Context, to uint64) (peer.LatencyReport, error)
 	// LeadsAnyGroup reports whether this member is the leader of a Raft group.
 	LeadsAnyGroup() bool
+	// HasFollowerLaggedSince reports whether this member has been bringing a follower up to date.
+	HasFollowerLaggedSince(t time.Time) bool
 	// HandOver transfers each group that this member leads to one of the candidates.
 	HandOver(ctx context.Context, candidates []uint64) error
 	// AvoidLeadership keeps leader balancing from returning groups to this member.
@@ -85,8 +88,11 @@ func (m *Monitor) check(ctx context.Context, due time.Time) time.Duration {
 		return checkInterval
 	}
 	isSaturated := m.WatchSaturation()
+	own := make(chan map[uint64]samples, 1)
+	go func() { own <- m.sampleAll(ctx) }()
 	v := m.survey(ctx, voters).judge(m.ID, len(voters))
-	if len(v.betterIDs) == 0 || isSaturated() {
+	isBusy := v.isDueToQueues(<-own, len(voters)) || isSaturated() || m.Cluster.HasFollowerLaggedSince(due.Add(-checkInterval))
+	if len(v.betterIDs) == 0 || isBusy {
 		return checkInterval
 	}
 	m.lastSlowAt = time.Now()
@@ -114,22 +120,31 @@ func (m *Monitor) handOver(ctx context.Context, v verdict) {
 
 // Measure serves another member's CallLatency.
 func (m *Monitor) Measure(ctx context.Context) peer.LatencyReport {
-	medians := askOthers(m.ID, m.Cluster.Voters(), func(id uint64) (time.Duration, error) {
-		var trips []time.Duration
-		for end := time.Now().Add(surveyDuration); time.Now().Before(end); sleep(ctx, rand.N(maxPingPause)) {
+	medians := map[uint64]time.Duration{}
+	for id, s := range m.sampleAll(ctx) {
+		medians[id] = median(s.roundTrips)
+	}
+	return peer.LatencyReport{RoundTripByMember: medians, HasHandedOver: m.hasHandedOver.Load()}
+}
+
+// sampleAll pings the other voters for surveyDuration.
+func (m *Monitor) sampleAll(ctx context.Context) map[uint64]samples {
+	return askOthers(m.ID, m.Cluster.Voters(), func(id uint64) (s samples, err error) {
+		for end := time.Now().Add(surveyDuration); time.Now().Before(end); {
 			trip, err := m.ping(ctx, id, time.Now())
 			if err != nil {
-				return 0, err
+				return s, err
 			}
-			trips = append(trips, trip)
+			due := time.Now().Add(rand.N(maxPingPause))
+			sleep(ctx, time.Until(due))
+			s.roundTrips = append(s.roundTrips, trip)
+			s.wakeUpDelays = append(s.wakeUpDelays, time.Since(due))
 		}
-		if len(trips) == 0 {
-			return 0, context.DeadlineExceeded // this process was suspended
+		if len(s.roundTrips) == 0 {
+			return s, context.DeadlineExceeded // this process was suspended
 		}
-		slices.Sort(trips)
-		return trips[len(trips)/2], nil
+		return s, nil
 	})
-	return peer.LatencyReport{RoundTripByMember: medians, HasHandedOver: m.hasHandedOver.Load()}
 }
 
 // ping returns the time from since until a member has responded, or has been silent for pingTimeout.

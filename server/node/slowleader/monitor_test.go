@@ -23,6 +23,8 @@ type network struct {
 	isSlow          func(from, to, leader uint64) bool
 	leader, changes atomic.Uint64
 	avoiding        atomic.Bool
+	// laggingUntil is when a follower has caught up.
+	laggingUntil atomic.Int64
 }
 
 type view struct {
@@ -33,6 +35,8 @@ type view struct {
 func (v view) Voters() []uint64           { return v.voters }
 func (v view) LeadsAnyGroup() bool        { return v.leader.Load() == v.id }
 func (v view) AvoidLeadership(avoid bool) { v.avoiding.Store(avoid) }
+
+func (v view) HasFollowerLaggedSince(t time.Time) bool { return t.UnixNano() < v.laggingUntil.Load() }
 
 func (v view) Ping(ctx context.Context, to uint64) error {
 	if v.monitors[to] == nil {
@@ -64,6 +68,10 @@ func touches(ids ...uint64) func(from, to, _ uint64) bool {
 
 func TestOnlyASingleSlowLeaderHandsOver(t *testing.T) {
 	touchesLeader := func(from, to, leader uint64) bool { return from == leader || to == leader }
+	var pingCounts [4][4]atomic.Int64
+	inBursts := func(from, to, leader uint64) bool {
+		return touchesLeader(from, to, leader) && pingCounts[from][to].Add(1)%4 != 0
+	}
 	for name, c := range map[string]struct {
 		voters, down uint64
 		isSlow       func(from, to, leader uint64) bool
@@ -78,6 +86,7 @@ func TestOnlyASingleSlowLeaderHandsOver(t *testing.T) {
 		"needed for the quorum":       {voters: 3, down: 3, isSlow: touches(1)},
 		"one of five down":            {voters: 5, down: 2, isSlow: touches(1), changes: 1},
 		"saturated":                   {voters: 3, isSlow: touchesLeader, saturated: true},
+		"busy uplink":                 {voters: 3, isSlow: inBursts},
 		"slowness follows the leader": {voters: 3, isSlow: touchesLeader, changes: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -90,6 +99,30 @@ func TestOnlyASingleSlowLeaderHandsOver(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The uplink is full until the follower has caught up, which may be in the middle of a survey.
+func TestLeaderStaysWhileAFollowerCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for lag := time.Duration(0); lag < 10*time.Second; lag += 250 * time.Millisecond {
+			end := time.Now().Add(lag)
+			n := startNetwork(t, 3, 0, func(from, to, _ uint64) bool { return touches(1)(from, to, 0) && time.Now().Before(end) }, false)
+			n.laggingUntil.Store(end.UnixNano())
+			if time.Sleep(lag + 2*surveyTimeout); n.changes.Load() != 0 {
+				t.Errorf("a catch-up of %v has changed the leader", lag)
+			}
+		}
+	})
+}
+
+func TestStarvedMemberIsNotTakenForABusyOne(t *testing.T) {
+	trips := []time.Duration{time.Millisecond, far, far}
+	for delay, want := range map[time.Duration]bool{time.Millisecond: true, far: false} {
+		own := map[uint64]samples{2: {trips, []time.Duration{0, delay, delay}}}
+		if got := (verdict{roundTrip: far}).isDueToQueues(own, 3); got != want {
+			t.Errorf("waking up %v late: got %t", delay, got)
+		}
 	}
 }
 

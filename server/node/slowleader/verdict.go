@@ -61,6 +61,24 @@ func (s survey) judge(self uint64, voterCount int) (v verdict) {
 	return v
 }
 
+// samples holds a member's pings to one voter, and how late the member woke up after each. Neither is empty.
+type samples struct{ roundTrips, wakeUpDelays []time.Duration }
+
+// isDueToQueues reports whether the member is neither far away, since some of its own pings were fast, nor starved,
+// since it wakes up in time. Its pings then wait behind bursts of its own traffic, as the next leader's would.
+func (v verdict) isDueToQueues(own map[uint64]samples, voterCount int) bool {
+	var fastest []time.Duration
+	for _, s := range own {
+		if median(s.wakeUpDelays) > v.roundTrip/slowFactor {
+			return false
+		}
+		fastest = append(fastest, slices.Min(s.roundTrips))
+	}
+	return quorumRoundTrip(fastest, voterCount) < v.roundTrip/2
+}
+
+func median(all []time.Duration) time.Duration { return slices.Sorted(slices.Values(all))[len(all)/2] }
+
 func (s survey) roundTrip(from, to uint64) time.Duration {
 	if trip, ok := s[from].RoundTripByMember[to]; ok {
 		return trip

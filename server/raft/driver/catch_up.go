@@ -1,16 +1,25 @@
 package driver
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // catchUpState tracks whether this member may serve its state to clients. After a restart the state may lack
 // writes that this member acknowledged earlier, because the engine holds an older state and it is unknown
 // which of the last WAL entries are committed. The member is caught up once a linearizable read has
 // succeeded, and stays so until it stops.
+//
+// That makes serving safe, but not yet useful: the leader has committed more while a long read waited. So the member
+// counts as behind until a read succeeds within the request timeout, and again whenever it is sent a snapshot.
 type catchUpState struct {
-	// firstReadResultCh receives the result of the first linearizable read after startup. It is nil until
-	// that read starts, and is owned by the raft goroutine.
-	firstReadResultCh <-chan error
-	caughtUp          atomic.Bool
+	// isBehind, readResultCh and readStartedAt are owned by the raft goroutine. readResultCh is nil unless a read is
+	// pending.
+	isBehind      bool
+	readResultCh  <-chan error
+	readStartedAt time.Time
+
+	caughtUp atomic.Bool
 	// caughtUpCh is closed when caughtUp is set.
 	caughtUpCh chan struct{}
 }
@@ -29,26 +38,34 @@ func (d *Driver) HasReplayedWAL() bool {
 	return applied >= d.startupCommitIndex
 }
 
-// checkCaughtUp starts the first linearizable read after startup, and marks the member as caught up once that
-// read has succeeded. The raft goroutine calls it at the end of every loop iteration.
+// checkCaughtUp performs linearizable reads while this member is behind. The raft goroutine calls it at the end of every
+// loop iteration.
 func (d *Driver) checkCaughtUp() {
 	c := &d.catchUp
-	if c.caughtUp.Load() {
+	if !c.isBehind {
 		return
 	}
-	if c.firstReadResultCh == nil {
+	if c.readResultCh == nil {
 		read, err := d.raftGroup.Reads.Add()
 		if err != nil {
 			return // the driver is stopping
 		}
-		c.firstReadResultCh = read
+		c.readResultCh = read
+		c.readStartedAt = d.cfg.Runtime.Now()
 		signalNonBlocking(d.inbox.wakeCh)
 	}
 	select {
-	case err := <-c.firstReadResultCh:
-		if err == nil {
-			c.caughtUp.Store(true)
+	case err := <-c.readResultCh:
+		if err != nil {
+			return // the driver is stopping
+		}
+		if !c.caughtUp.Swap(true) {
 			close(c.caughtUpCh)
+		}
+		c.readResultCh = nil
+		c.isBehind = d.cfg.Runtime.Now().Sub(c.readStartedAt) > d.cfg.RequestTimeout
+		if c.isBehind {
+			signalNonBlocking(d.inbox.wakeCh)
 		}
 	default:
 		// The read is still pending.

@@ -207,13 +207,13 @@ type Driver struct {
 	leaderState        leaderState
 	peerDirectory      peerURLDirectory
 	// admissionGate is owned by the raft goroutine.
-	admissionGate  admissionGate
-	catchUp        catchUpState
-	cutOffDetector cutOffDetector
-	writeLoad      groupWriteLoad
-	proposalTimer  proposalTimeoutTimer
-	// renewalForwarder is used only on a follower.
+	admissionGate    admissionGate
+	catchUp          catchUpState
+	servingMonitor   servingMonitor
+	followerLag      followerLag
 	renewalForwarder renewalForwarder
+	writeLoad        groupWriteLoad
+	proposalTimer    proposalTimeoutTimer
 	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine.
 	groupSync groupSyncState
 	tickCount uint64
@@ -286,6 +286,7 @@ func New(cfg Config) (*Driver, error) {
 		ID: cfg.ID, ClusterID: cfg.ClusterID, Log: d.groupLog, StateMachine: &d.stateMachine,
 		IncarnationID: cfg.IncarnationID, ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: 1,
 		PreVote: cfg.PreVote, MaxPendingProposalBytes: cfg.MaxPendingProposalBytes, Logger: cfg.Logger,
+		ElectionTimeoutOf: d.electionTimeoutOf,
 	})
 	if err != nil {
 		return nil, err
@@ -305,7 +306,9 @@ func New(cfg Config) (*Driver, error) {
 	d.applyQueue.init()
 	d.compactionScanQueue.init()
 	d.leaderState.init()
+	d.catchUp.isBehind = true
 	d.catchUp.caughtUpCh = make(chan struct{})
+	d.servingMonitor.state.Store(uint32(raftgroup.ServingSoon))
 	applied, _ := cfg.StateMachine.AppliedIndexAndTerm()
 	d.logRetention.Init(applied, cfg.LogLimits)
 	d.checkpointSchedule.init(cfg.StateMachine)

@@ -48,7 +48,8 @@ func (d *Driver) stepRaft(ticked bool) error {
 		d.checkpointLeases()
 		d.discoverLeader()
 		d.checkLeaderless()
-		d.checkCutOff()
+		d.tickServingState()
+		d.checkFollowerLag()
 		d.tickLogRetention()
 		d.syncWithFirstGroup()
 		d.balanceLeaders()
@@ -66,6 +67,7 @@ func (d *Driver) stepRaft(ticked bool) error {
 	d.recordRaftSnapshotDecision(nil)
 	d.handleLeaderChange()
 	d.checkCaughtUp()
+	d.publishServingState()
 	return nil
 }
 

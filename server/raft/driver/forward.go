@@ -198,7 +198,7 @@ func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) pe
 		var id uint64
 		if err = json.Unmarshal(body, &id); err == nil {
 			d.awaitLearnerCatchUp(ctx, id)
-			err = membership.CheckLearnerReady(d.raftGroup.Status(), id)
+			err = d.checkLearnerReady(id)
 		}
 	default:
 		err = fmt.Errorf("unknown request %q", kind)

@@ -175,13 +175,12 @@ func (d *Driver) transferLeadershipToNextVoter() {
 func (d *Driver) syncMembers() (err error) {
 	catalog := d.firstGroupStateMachine()
 	local := d.stateMachine.Load()
-	s := d.raftGroup.Status()
 	n := membership.Reconciler{
 		DesiredMembers: catalog.Members(), CurrentConfState: local.ConfState(),
 		IsLeaving: func(id uint64) bool {
 			return slices.Contains(catalog.LeavingMemberIDs(), id) || catalog.IsMemberRemoved(id) || local.IsMemberRemoved(id)
 		},
-		IsCaughtUp: func(id uint64) bool { return membership.CheckLearnerReady(s, id) == nil },
+		IsCaughtUp: func(id uint64) bool { return d.checkLearnerReady(id) == nil },
 		IsAlive: func(id uint64) bool {
 			return d.tickCount-d.lastMessageTickByMember[id] < deadLearnerThresholdElectionTimeouts*uint64(d.cfg.ElectionTicks)
 		},

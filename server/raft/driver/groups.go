@@ -29,6 +29,8 @@ type Groups struct {
 	watchHubs       watchHubRegistry
 	keyspaceHandles keyspaceHandleCache
 	catalog         Catalog
+	// electionTimeoutByPeer maps member IDs to the time.Duration that they have reported.
+	electionTimeoutByPeer sync.Map
 }
 
 // NewGroups returns a Groups without drivers. The driver of state.FirstGroup must be created before all

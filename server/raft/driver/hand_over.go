@@ -4,9 +4,48 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"metastore.io/metastore/server/raft/raftgroup"
 )
+
+// followerLag tracks whether a leader is bringing a follower up to date, with a snapshot or with old entries. The raft
+// goroutine owns all fields but lastSeenAt.
+type followerLag struct {
+	ticksSinceCheck int
+	// commitIndex and isLagging are those of the last check.
+	commitIndex uint64
+	isLagging   bool
+	lastSeenAt  atomic.Pointer[time.Time]
+}
+
+// checkFollowerLag is called on every tick. A connected follower lags if it lacks an entry that was committed an
+// election timeout ago.
+func (d *Driver) checkFollowerLag() {
+	l := &d.followerLag
+	if l.ticksSinceCheck++; l.ticksSinceCheck < d.cfg.ElectionTicks {
+		return
+	}
+	s := d.raftGroup.Status()
+	l.isLagging = false
+	for id, match := range s.MatchIndexByMember {
+		if id != s.ID && match < l.commitIndex && !d.transport.ConnectedSince(id).IsZero() {
+			l.isLagging = true
+			l.lastSeenAt.Store(new(d.cfg.Runtime.Now()))
+		}
+	}
+	l.ticksSinceCheck = 0
+	l.commitIndex = s.CommitIndex
+}
+
+// HasFollowerLaggedSince reports whether a follower has lagged in a group that this member led.
+func (g *Groups) HasFollowerLaggedSince(t time.Time) bool {
+	return slices.ContainsFunc(g.Drivers(), func(d *Driver) bool {
+		at := d.followerLag.lastSeenAt.Load()
+		return at != nil && at.After(t)
+	})
+}
 
 // LeadsAnyGroup reports whether this member is the leader of a Raft group.
 func (g *Groups) LeadsAnyGroup() bool {

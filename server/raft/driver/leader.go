@@ -49,7 +49,7 @@ func (l *leaderState) notify() {
 	l.init()
 }
 
-// LeaderChanged returns a channel that is closed when the leader changes, or Status.IsCutOff does.
+// LeaderChanged returns a channel that is closed when the leader changes, or Status.ServingState does.
 func (d *Driver) LeaderChanged() <-chan struct{} {
 	d.leaderState.mu.Lock()
 	defer d.leaderState.mu.Unlock()
@@ -65,8 +65,7 @@ func (d *Driver) handleLeaderChange() {
 	if s.LeaderID != d.leaderState.leaderID {
 		d.leaderState.leaderID = s.LeaderID
 		if s.LeaderID != 0 {
-			d.cutOffDetector.silentTicks = 0
-			d.cutOffDetector.isCutOff.Store(false)
+			d.servingMonitor.silentTicks = 0
 		}
 		d.leaderState.notify()
 	}
@@ -111,7 +110,7 @@ func (d *Driver) promoteLeaseRegistries() {
 		// Check IsPrimary too, because deleting and then undeleting a keyspace stops the expiry of its
 		// leases.
 		if !running[k.Leases()] || !k.Leases().IsPrimary() {
-			k.Leases().Promote(d.leaseClockNow(), d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
+			k.Leases().Promote(d.leaseClockNow(), d.ElectionTimeout())
 		}
 		d.leaderState.leaseRegistries = append(d.leaderState.leaseRegistries, keyspaceLeases{k.Leases(), k.ID()})
 	}
@@ -126,7 +125,7 @@ func (d *Driver) MoveLeader(ctx context.Context, target uint64) error {
 	if s.LeaderID == target {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
+	ctx, cancel := context.WithTimeout(ctx, d.ElectionTimeout())
 	defer cancel()
 	d.inbox.scheduleCallback(func(r *raftgroup.Group) error {
 		r.TransferLeader(target)
@@ -172,8 +171,8 @@ func (d *Driver) TransferLeadership(ctx context.Context) error {
 }
 
 // leaderTransferCandidates returns the other voters that are connected and are not being removed, starting
-// with the one that has been connected longest. On the leader, voters that have not stored all committed
-// entries come last, because their disks may be stalled.
+// with the one that has been connected longest among those with the shortest election timeout. On the leader, voters
+// that have not stored all committed entries come last, because their disks may be stalled.
 func (d *Driver) leaderTransferCandidates() []uint64 {
 	s := d.raftGroup.Status()
 	catalog := d.firstGroupStateMachine()
@@ -192,7 +191,10 @@ func (d *Driver) leaderTransferCandidates() []uint64 {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortFunc(ids, func(a, b uint64) int { return cmp.Or(lagRank(a)-lagRank(b), since[a].Compare(since[b])) })
+	slices.SortFunc(ids, func(a, b uint64) int {
+		byTimeout := cmp.Compare(d.electionTimeoutOf(a), d.electionTimeoutOf(b))
+		return cmp.Or(lagRank(a)-lagRank(b), byTimeout, since[a].Compare(since[b]))
+	})
 	return ids
 }
 
@@ -218,7 +220,9 @@ func (d *Driver) balanceLeaders() {
 	prevCommitted := d.commitIndexAtLastLeaderBalanceCheck
 	d.commitIndexAtLastLeaderBalanceCheck = s.CommitIndex
 	// A transfer would abort a snapshot, and might return the group to a member that was unable to send it.
-	if !s.IsLeader() || d.logRetention.IsSendingSnapshot() {
+	// The next leader would also lack the entries that follow the snapshot.
+	isSnapshotInUse := d.logRetention.RetainsEntriesForSnapshots() && d.followerLag.isLagging
+	if !s.IsLeader() || d.logRetention.IsSendingSnapshot() || isSnapshotInUse {
 		return
 	}
 	groupsLed := map[uint64]int{}
@@ -242,7 +246,8 @@ func (d *Driver) balanceLeaders() {
 			d.raftGroup.MemberMayHaveApplied(id, prevCommitted) && !d.raftGroup.MemberAvoidsLeadership(id) &&
 			s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID]
 		leadsFewest := target == 0 || groupsLed[id] < groupsLed[target]
-		if eligible && leadsFewest {
+		isMeantToLead := d.electionTimeoutOf(id) <= d.electionTimeoutOf(s.ID)
+		if eligible && leadsFewest && isMeantToLead {
 			target = id
 		}
 	}

@@ -122,6 +122,15 @@ func (d *Driver) awaitLearnerCatchUp(ctx context.Context, id uint64) {
 	}
 }
 
+// checkLearnerReady returns an error unless a learner is connected, responds and has caught up in this group.
+func (d *Driver) checkLearnerReady(id uint64) error {
+	err := membership.CheckLearnerReady(d.raftGroup.Status(), id)
+	if err == nil && d.transport.ConnectedSince(id).IsZero() {
+		return raftgroup.ErrLearnerNotReady
+	}
+	return err
+}
+
 // checkLearnerReadyInOtherGroups returns an error unless the learner has also caught up in all of the cluster's
 // other Raft groups.
 func (d *Driver) checkLearnerReadyInOtherGroups(ctx context.Context, learner uint64) error {
@@ -173,7 +182,7 @@ func (d *Driver) validateMemberChange(ctx context.Context, c state.MemberChange)
 	rejection := check()
 	if rejection != nil {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
+		ctx, cancel = context.WithTimeout(ctx, d.ElectionTimeout())
 		defer cancel()
 	}
 	switch err := d.ReadBarrier(ctx); {
@@ -189,7 +198,7 @@ func (d *Driver) validateMemberChange(ctx context.Context, c state.MemberChange)
 // rejects a change for which too few members are started or healthy.
 func (d *Driver) checkMemberChangeSafety(m *state.Machine, c state.MemberChange) error {
 	if c.Kind == state.PromoteLearner {
-		if err := membership.CheckLearnerReady(d.raftGroup.Status(), c.Member.ID); err != nil {
+		if err := d.checkLearnerReady(c.Member.ID); err != nil {
 			return err
 		}
 	}

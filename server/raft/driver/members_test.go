@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -86,4 +87,77 @@ func TestPromotionWaitsForLearner(t *testing.T) {
 	if _, err := d.ChangeMembers(t.Context(), promote); err != nil {
 		t.Errorf("promoting a learner that is about to catch up: %v", err)
 	}
+}
+
+// stoppablePeers is a transport whose peers acknowledge everything, except for the one that is frozen.
+type stoppablePeers struct {
+	acknowledgingPeers
+	frozenID, disconnectedID atomic.Uint64
+}
+
+func (p *stoppablePeers) ConnectedSince(id uint64) (since time.Time) {
+	if id != p.disconnectedID.Load() {
+		since = time.Now()
+	}
+	return since
+}
+
+func (p *stoppablePeers) Send(messages []*raftpb.Message) {
+	p.acknowledgingPeers.Send(slices.DeleteFunc(messages, func(m *raftpb.Message) bool { return m.GetTo() == p.frozenID.Load() }))
+}
+
+func startWithStoppablePeers(t *testing.T, members ...uint64) (*Driver, *stoppablePeers) {
+	d := newDriver(t, memdisk.New(1), 1, members...)
+	peers := &stoppablePeers{acknowledgingPeers: acknowledgingPeers{to: d}}
+	d.Start(peers, nil)
+	t.Cleanup(d.Close)
+	return d, peers
+}
+
+func TestDeadLearnerIsNotPromoted(t *testing.T) {
+	withFakeTime(t, func(t *testing.T) {
+		d, peers := startWithStoppablePeers(t, 1)
+		change := func(kind state.MemberChangeKind) error {
+			time.Sleep(d.ElectionTimeout())
+			_, err := d.ChangeMembers(t.Context(), state.MemberChange{Kind: kind, Member: state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}})
+			return err
+		}
+		if err := change(state.AddLearner); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(d.ElectionTimeout())
+		for name, fault := range map[string]*atomic.Uint64{"frozen": &peers.frozenID, "disconnected": &peers.disconnectedID} {
+			fault.Store(2)
+			if err := change(state.PromoteLearner); !errors.Is(err, raftgroup.ErrLearnerNotReady) {
+				t.Fatalf("the promotion of a %s learner ended with %v", name, err)
+			}
+			fault.Store(0)
+		}
+		if err := change(state.PromoteLearner); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestOnlyAConnectedFollowerLags(t *testing.T) {
+	withFakeTime(t, func(t *testing.T) {
+		d, peers := startWithStoppablePeers(t, 1, 2, 3)
+		lags := func() bool {
+			began := time.Now()
+			if err := d.proposeAndCheckResult(t.Context(), put(t, "k")); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(3 * d.ElectionTimeout())
+			return d.cfg.Groups.HasFollowerLaggedSince(began)
+		}
+		if lags() {
+			t.Error("a follower of a healthy cluster lags")
+		}
+		if peers.frozenID.Store(3); !lags() {
+			t.Error("a follower that lacks an entry does not lag")
+		}
+		if peers.disconnectedID.Store(3); lags() {
+			t.Error("a follower that is down lags")
+		}
+	})
 }

@@ -65,6 +65,24 @@ func (d *Driver) Disconnected(id uint64) {
 // ProcessExited handles the exit of a peer's process.
 func (d *Driver) ProcessExited(id uint64) { d.inbox.addExitedPeer(id) }
 
+// RecordElectionTimeout records the election timeout that a peer has reported.
+func (g *Groups) RecordElectionTimeout(id uint64, timeout time.Duration) {
+	g.electionTimeoutByPeer.Store(id, timeout)
+}
+
+// electionTimeoutOf returns a member's election timeout, or this member's if it has reported none.
+func (d *Driver) electionTimeoutOf(id uint64) time.Duration {
+	if timeout, ok := d.cfg.Groups.electionTimeoutByPeer.Load(id); ok {
+		return timeout.(time.Duration)
+	}
+	return d.ElectionTimeout()
+}
+
+// ElectionTimeout returns this member's election timeout.
+func (d *Driver) ElectionTimeout() time.Duration {
+	return d.cfg.TickInterval * time.Duration(d.cfg.ElectionTicks)
+}
+
 const (
 	// maxDiscoveredPeers limits the number of members for which peerURLDirectory stores URLs that are not in
 	// the state machine.

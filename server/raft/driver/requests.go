@@ -28,8 +28,10 @@ func (d *Driver) Status() raftgroup.Status {
 	// was just installed.
 	s.IsLearner = m.IsLearner(d.cfg.ID)
 	s.IsLeaderless = d.isLeaderless.Load()
-	s.IsCutOff = d.cutOffDetector.isCutOff.Load()
-	s.IsElecting = s.LeaderID == 0 && !s.IsCutOff
+	s.ServingState = d.servingMonitor.load()
+	if s.LeaderID == 0 && s.ServingState == raftgroup.Serving {
+		s.ServingState = raftgroup.ServingSoon // the raft goroutine has yet to publish that
+	}
 	s.PendingProposalCount, _ = d.raftGroup.Proposals.PendingAndFailedCounts()
 	return s
 }

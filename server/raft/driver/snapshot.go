@@ -56,7 +56,7 @@ func (d *Driver) startSendingSnapshot(m *raftpb.Message) {
 // yieldToOtherSnapshotSender transfers leadership, if there is another voter, because only a leader sends snapshots.
 // The next failed snapshot retries the transfer.
 func (d *Driver) yieldToOtherSnapshotSender() {
-	ctx, cancel := context.WithTimeout(d.ctx, d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
+	ctx, cancel := context.WithTimeout(d.ctx, d.ElectionTimeout())
 	defer cancel()
 	if err := d.TransferLeadership(ctx); err != nil {
 		d.cfg.Logger.Warn("failed to transfer leadership to a member that can send the snapshot", "error", err)
@@ -140,6 +140,10 @@ func (d *Driver) ReceiveSnapshot(_ context.Context, m *raftpb.Message, r io.Read
 	if d.ctx.Err() != nil {
 		return raftgroup.ErrStopped
 	}
+	d.inbox.scheduleCallback(func(*raftgroup.Group) error {
+		d.catchUp.isBehind = true
+		return nil
+	})
 	imp, err := d.importSnapshot(m, r)
 	if err != nil {
 		return err

@@ -13,5 +13,8 @@
 //	          keepalive  length 0
 //	receiver  keepalive  one byte every half second
 //
+// The optional header X-Metastore-Election-Timeout holds the sender's, in milliseconds. Heartbeats and their responses
+// use fields that Raft ignores there; see package raftgroup.
+//
 // Snapshots and forwarded requests are ordinary HTTP requests on separate connections.
 package peer

@@ -63,6 +63,9 @@ func (t *Transport) handleStream(w http.ResponseWriter, r *http.Request, from ui
 		http.Error(w, "an upgrade to "+httpUpgradeProtocol+" is expected", http.StatusBadRequest)
 		return
 	}
+	if millis, _ := strconv.Atoi(r.Header.Get(headerElectionTimeout)); millis > 0 && t.cfg.OnElectionTimeout != nil {
+		t.cfg.OnElectionTimeout(from, time.Duration(millis)*time.Millisecond)
+	}
 	h, ok := w.(http.Hijacker)
 	if !ok {
 		http.Error(w, "this connection cannot be upgraded", http.StatusBadRequest)

@@ -30,6 +30,8 @@ const (
 	headerFromMemberID = "X-Metastore-From"
 	headerToMemberID   = "X-Metastore-To"
 	headerPeerURLs     = "X-Metastore-Peer-Urls"
+	// headerElectionTimeout carries the sender's election timeout, in decimal milliseconds.
+	headerElectionTimeout = "X-Metastore-Election-Timeout"
 	// headerGroupID carries the ID of the Raft group that a request is addressed to, in decimal. It is
 	// omitted for state.FirstGroup.
 	headerGroupID       = "X-Metastore-Group"
@@ -46,9 +48,8 @@ const (
 	snapshotStallTimeout = 10 * time.Second
 	// maxPeerCallBodyBytes limits the size of a forwarded request and of its response.
 	maxPeerCallBodyBytes = 1 << 20
-	// maxIdleConnsPerPeer limits the idle connections that are kept for forwarded requests. A follower may
-	// forward hundreds of lease keep-alives concurrently.
-	maxIdleConnsPerPeer = 1024
+	// maxIdleConnsPerPeer limits the idle connections that are kept for forwarded requests.
+	maxIdleConnsPerPeer = 64
 	// maxSnapshotHeaderBytes limits the Raft message that precedes a snapshot.
 	maxSnapshotHeaderBytes = 1 << 20
 )
@@ -117,6 +118,9 @@ type Config struct {
 	Logger             *slog.Logger
 	// Observer is optional.
 	Observer Observer
+	// ElectionTimeout is this member's, and OnElectionTimeout gets that of each peer that connects. Both are optional.
+	ElectionTimeout   time.Duration
+	OnElectionTimeout func(id uint64, timeout time.Duration)
 	// OnOtherCluster is called about once per second for each member of another cluster that keeps sending requests.
 	// It may be nil, and must not block.
 	OnOtherCluster func(OtherClusterRequest)
@@ -253,6 +257,7 @@ func (t *Transport) setPeerHeaders(req *http.Request, to uint64) {
 	req.Header.Set(headerFromMemberID, strconv.FormatUint(t.cfg.ID, 16))
 	req.Header.Set(headerToMemberID, strconv.FormatUint(to, 16))
 	req.Header.Set(headerPeerURLs, strings.Join(t.cfg.AdvertisedPeerURLs, ","))
+	req.Header.Set(headerElectionTimeout, strconv.FormatInt(t.cfg.ElectionTimeout.Milliseconds(), 10))
 	setFeatureLevelHeader(req)
 }
 

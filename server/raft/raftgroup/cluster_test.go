@@ -25,6 +25,8 @@ type testCluster struct {
 	applies  map[*Group][]*ApplyBatch
 	// cut is the set of partitioned members.
 	cut map[*Group]bool
+	// mute, if not nil, can receive but not send.
+	mute *Group
 	// seen is called for each delivered message.
 	seen func(m *raftpb.Message)
 }
@@ -136,7 +138,7 @@ func (g *testCluster) deliver(messages []*raftpb.Message) {
 	g.t.Helper()
 	for _, m := range messages {
 		from, to := g.members[m.GetFrom()-1], g.members[m.GetTo()-1]
-		if g.cut[from] || g.cut[to] {
+		if g.cut[from] || g.cut[to] || from == g.mute {
 			continue
 		}
 		g.seen(m)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/raft/wal"
 )
 
 // A leader with a stalled disk transfers leadership within two election timeouts, whichever member is
@@ -146,6 +148,67 @@ func TestLeaderWithSlowDiskStays(t *testing.T) {
 	}
 	if got := g.leaders(); !slices.Equal(got, []uint64{1}) {
 		t.Errorf("%v lead", got)
+	}
+}
+
+// An append may take several fsyncs, as when it starts a segment or waits for another group.
+func TestLeaderStaysDuringALongAppend(t *testing.T) {
+	g := newTestCluster(t, 3)
+	leader := g.members[0]
+	g.hanging[leader] = nil
+	if _, err := leader.Proposals.Add(put("a")); err != nil {
+		t.Fatal(err)
+	}
+	for term := range uint64(15) {
+		g.tick(4)
+		if err := g.logs[leader].Append([]wal.Write{{GroupID: 9, HardState: &raftpb.HardState{Term: new(term + 1)}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := g.leaders(); !slices.Equal(got, []uint64{1}) || leader.IsDiskHung() {
+		t.Errorf("%v lead, and the disk of 1 counts as hung: %t", got, leader.IsDiskHung())
+	}
+}
+
+// Each fsync takes longer than an election timeout, and the followers happen to finish theirs first.
+func TestLeaderStaysIfAllDisksAreEquallySlow(t *testing.T) {
+	g := newTestCluster(t, 3)
+	for _, r := range g.members {
+		g.hanging[r] = nil
+	}
+	if _, err := g.members[0].Proposals.Add(put("a")); err != nil {
+		t.Fatal(err)
+	}
+	g.settle()
+	g.tick(14)
+	for _, r := range g.members[1:] {
+		first := g.hanging[r][0]
+		g.hanging[r] = g.hanging[r][1:]
+		g.store(r, first)
+	}
+	g.settle()
+	g.tick(2)
+	for _, r := range g.members {
+		g.resumeDisk(r)
+	}
+	if got := g.leaders(); !slices.Equal(got, []uint64{1}) {
+		t.Errorf("%v lead", got)
+	}
+}
+
+func TestDiskIsHungOnlyIfTheOthersCommit(t *testing.T) {
+	for hanging, want := range map[int]bool{1: true, 2: false, 3: false} {
+		g := newTestCluster(t, 3)
+		for _, r := range g.members[3-hanging:] {
+			g.hanging[r] = nil
+		}
+		if _, err := g.members[0].Proposals.Add(put("a")); err != nil {
+			t.Fatal(err)
+		}
+		g.tick(10*hungElectionTimeouts + 1)
+		if got := g.members[2].IsDiskHung(); got != want {
+			t.Errorf("with %d disks that hang: got %t", hanging, got)
+		}
 	}
 }
 

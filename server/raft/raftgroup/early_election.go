@@ -3,7 +3,9 @@ package raftgroup
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -15,7 +17,7 @@ const campaignTimeoutTicks = 5
 
 // earlyElection replaces a leader whose process has exited, without waiting for the election timeout. All
 // followers detect the exit at about the same time, so they campaign in order of their IDs, one tick apart.
-// The first is usually elected within a round trip.
+// The first is usually elected within a round trip. Only those with the shortest election timeout campaign early.
 //
 // On a busy machine several may campaign before one is elected, and a split vote would leave the group
 // without a leader for an election timeout. A member therefore supports only one candidate at a time, and
@@ -32,7 +34,7 @@ type earlyElection struct {
 	timeoutTicks int
 	// remainingTicks counts down from timeoutTicks. It is 0 if no early election is in progress.
 	remainingTicks int
-	// campaignOrderIDs lists the voters other than the exited leader, in the order in which they campaign.
+	// campaignOrderIDs lists the voters that campaign early, in the order in which they do.
 	campaignOrderIDs []uint64
 	// ticksUntilCampaign counts down until it is this member's turn to campaign.
 	ticksUntilCampaign int
@@ -64,21 +66,35 @@ func (r *Group) HandlePeerExit(id uint64) error {
 	if err := r.rawNode.ForgetLeader(); err != nil {
 		return err
 	}
-	voters := slices.Sorted(slices.Values(r.storage.stateMachine.Load().ConfState().Voters))
-	e.campaignOrderIDs = slices.DeleteFunc(voters, func(v uint64) bool { return v == id })
-	if !slices.Contains(e.campaignOrderIDs, r.memberID) {
-		return nil
+	e.campaignOrderIDs = r.earlyCandidates(id)
+	if slices.Contains(e.campaignOrderIDs, r.memberID) {
+		r.logger.Info("the leader's process has exited; starting an election", "member", formatMemberID(r.memberID),
+			"leader", formatMemberID(id))
+		e.remainingTicks = e.timeoutTicks
+		e.ticksUntilCampaign = e.campaignRank(r.memberID)
+		e.candidateSupportTicksLeft = 0
 	}
-	r.logger.Info("the leader's process has exited; starting an election", "member", formatMemberID(r.memberID),
-		"leader", formatMemberID(id))
-	e.remainingTicks = e.timeoutTicks
-	e.ticksUntilCampaign = e.campaignRank(r.memberID)
-	e.candidateSupportTicksLeft = 0
 	if m := e.pendingPreVote; m != nil {
 		return r.Step(m)
 	}
 	e.campaign(r)
 	return nil
+}
+
+// earlyCandidates returns those of the remaining voters that have the shortest election timeout, sorted by ID.
+func (r *Group) earlyCandidates(exitedID uint64) (ids []uint64) {
+	shortest := time.Duration(math.MaxInt64)
+	for _, id := range slices.Sorted(slices.Values(r.storage.stateMachine.Load().ConfState().Voters)) {
+		switch timeout := r.electionTimeoutOf(id); {
+		case id == exitedID:
+		case timeout < shortest:
+			shortest = timeout
+			ids = []uint64{id}
+		case timeout == shortest:
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // campaignRank returns a member's position in the order in which the voters campaign, starting at 0.

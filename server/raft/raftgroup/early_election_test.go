@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -51,6 +52,38 @@ func TestEarlyElection(t *testing.T) {
 	r.Tick()
 	if n := asks(); n != 0 || r.Status().LeaderID != 4 {
 		t.Errorf("there is a leader: %d asked, leader %d", n, r.Status().LeaderID)
+	}
+}
+
+// The remote member notices the leader's exit last, after the other's request for its vote.
+func TestMemberWithLongElectionTimeoutDoesNotTakeOver(t *testing.T) {
+	const remote = 2
+	for name, fail := range map[string]func(g *testCluster){
+		"exit": func(g *testCluster) {
+			g.cut[g.members[0]] = true
+			exitProcess(t, g.members[2], 1)
+			g.settle()
+			exitProcess(t, g.members[remote-1], 1)
+			g.settle()
+		},
+		"stalled disk": func(g *testCluster) {
+			g.hanging[g.members[0]] = nil
+			g.members[0].ensureWALAppend(new(ReadyBatch))
+			g.tick(20)
+		},
+	} {
+		g := newTestCluster(t, 3)
+		for _, r := range g.members {
+			r.electionTimeoutOf = func(id uint64) time.Duration {
+				if id == remote {
+					return 5 * time.Second
+				}
+				return time.Second
+			}
+		}
+		if fail(g); !g.members[2].Status().IsLeader() {
+			t.Errorf("%s: %v lead", name, g.leaders())
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -46,6 +47,9 @@ type Config struct {
 	IncarnationID                 uint64
 	ElectionTicks, HeartbeatTicks int
 	PreVote                       bool
+	// ElectionTimeoutOf returns a member's election timeout. As in etcd, a longer one than the others have keeps a
+	// member from leading. If it is nil, all members have the same.
+	ElectionTimeoutOf func(id uint64) time.Duration
 	// MaxPendingProposalBytes limits the total size of pending proposals. 0 selects the default.
 	MaxPendingProposalBytes int
 	Logger                  *slog.Logger
@@ -61,6 +65,8 @@ type Group struct {
 	rawNode  *raft.RawNode
 	storage  *raftStorage
 	logger   *slog.Logger
+
+	electionTimeoutOf func(id uint64) time.Duration
 
 	// pendingAppendCount counts the append batches that were returned by Ready and are not durable yet.
 	pendingAppendCount int
@@ -121,6 +127,9 @@ func New(c Config) (*Group, error) {
 		initialHardState: &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit},
 		initialConfState: newRaftConfState(m.ConfState()),
 	}
+	if c.ElectionTimeoutOf == nil {
+		c.ElectionTimeoutOf = func(uint64) time.Duration { return 0 }
+	}
 	pending := cmp.Or(c.MaxPendingProposalBytes, maxPendingProposalBytes)
 	node, err := raft.NewRawNode(&raft.Config{
 		ID:                        c.ID,
@@ -151,11 +160,12 @@ func New(c Config) (*Group, error) {
 		Reads:     NewReadIndexTracker(origin, applied),
 		memberID:  c.ID, groupID: c.Log.ID(), rawNode: node, storage: st, logger: c.Logger,
 		clusterID:          c.ClusterID,
+		electionTimeoutOf:  c.ElectionTimeoutOf,
 		diskStallDetector:  diskStallDetector{electionTicks: c.ElectionTicks},
 		applyStallDetector: applyStallDetector{electionTicks: c.ElectionTicks, appliedIndexByPeer: map[uint64]uint64{}},
 		proposalRetries:    proposalRetryQueue{electionTicks: c.ElectionTicks},
 		earlyElection:      earlyElection{preVoteEnabled: c.PreVote, timeoutTicks: 3 * c.ElectionTicks},
-		peerHealth:         peerHealth{avoidsLeadershipByPeer: map[uint64]bool{}},
+		peerHealth:         newPeerHealth(c.ElectionTicks),
 		applyScheduler:     applyScheduler{durableTerm: term, scheduledIndex: applied},
 	}
 	r.applyScheduler.releasedIndex.Store(applied)
@@ -170,6 +180,7 @@ func (r *Group) Tick() {
 	if r.leaderID != 0 {
 		r.Proposals.tick()
 	}
+	r.peerHealth.tickCount++
 	r.diskStallDetector.tick(r)
 	r.applyStallDetector.tick(r)
 	r.proposalRetries.tick(r.Proposals)
@@ -285,6 +296,9 @@ func (r *Group) Ready() (ReadyBatch, bool) {
 			released = m
 		case m.GetType() == raftpb.MsgVote:
 			votes = append(votes, m)
+		case m.GetType() == raftpb.MsgHeartbeat && r.peerHealth.isSilent(m.GetTo()):
+			m.Reject = new(true)
+			w.Messages = append(w.Messages, m)
 		case m.GetType() == raftpb.MsgHeartbeatResp:
 			r.addAppliedIndexToHeartbeatResp(m)
 			if r.peerHealth.avoidsLeadership {
@@ -456,6 +470,7 @@ func (r *Group) newAppendBatch(m *raftpb.Message) *AppendBatch {
 	}
 	r.Proposals.observeAppend(a.WALWrite.Entries...)
 	r.applyScheduler.observeAppend(a)
+	r.diskStallDetector.observeAppend(a)
 	r.trackConfChanges(a.WALWrite.Entries)
 	r.pendingAppendCount++
 	return a
@@ -467,7 +482,7 @@ func (r *Group) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
 	r.pendingAppendCount--
 	entriesAppended := r.mayProposeWhileAppendPending || len(a.WALWrite.Entries) > 0
 	r.mayProposeWhileAppendPending = r.pendingAppendCount > 0 && entriesAppended
-	r.diskStallDetector.ticksSinceLastAppend = 0
+	r.diskStallDetector.stalledTicks = 0
 	r.applyScheduler.observeDurable(a)
 	var out []*raftpb.Message
 	for _, m := range a.messagesAfterSync {
@@ -522,6 +537,9 @@ func (r *Group) publishStatus() {
 	conf := m.ConfState()
 	for _, l := range conf.Learners {
 		s.IsLearner = s.IsLearner || l == r.memberID
+		if r.isLeader && r.peerHealth.isSilent(l) {
+			s.SilentLearnerIDs = append(s.SilentLearnerIDs, l)
+		}
 	}
 	voters := 0
 	if r.isLeader {

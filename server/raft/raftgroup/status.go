@@ -16,9 +16,8 @@ type Status struct {
 	// IsLearner is set if this member is not a voter. It is also set while a new member is waiting for its
 	// first snapshot, since it does not know its role yet.
 	IsLearner bool
-	// IsCutOff is set if this member has had no contact with a leader for an election timeout. IsElecting is set if it
-	// has lost its leader more recently, and is thus likely to have another soon. Package driver sets both.
-	IsCutOff, IsElecting bool
+	// ServingState and IsLeaderless are set by package driver.
+	ServingState ServingState
 	// IsLeaderless is set if the group has had no leader for longer than an election normally takes.
 	IsLeaderless bool
 	// PendingProposalCount is the number of this member's pending proposals.
@@ -28,10 +27,17 @@ type Status struct {
 	// MatchIndexByMember maps each member to its match index, the highest index known to be in its log. It is set only
 	// on the leader, and must not be modified.
 	MatchIndexByMember map[uint64]uint64
+	// SilentLearnerIDs lists the learners that have not responded for half an election timeout. It is set only on the
+	// leader.
+	SilentLearnerIDs []uint64
 }
 
 // IsLeader reports whether this member is the leader of its group.
 func (s Status) IsLeader() bool { return s.LeaderID != 0 && s.LeaderID == s.ID }
+
+// HasUsableLeader reports whether this member may accept or continue an RPC that requires a leader. Knowing the
+// leader is not enough: the member may receive nothing from it but heartbeats.
+func (s Status) HasUsableLeader() bool { return s.LeaderID != 0 && !s.ServingState.IsFault() }
 
 // GroupStatus is the status of one of a member's groups.
 type GroupStatus struct {

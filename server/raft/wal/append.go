@@ -272,7 +272,7 @@ func (l *Log) writeAndSync(s *segment, b []byte) error {
 		return fmt.Errorf("write %s at offset %d: %w", s.path, s.endOffset, err)
 	}
 	written := time.Now()
-	if err := s.file.Sync(); err != nil {
+	if err := l.syncFile(s); err != nil {
 		return fmt.Errorf("sync %s: %w", s.path, err)
 	}
 	l.opts.Observer.ObserveAppend(len(b), written.Sub(begin), time.Since(written))

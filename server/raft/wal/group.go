@@ -21,7 +21,8 @@ const entryOverheadBytes = 128
 // Group is the log of one Raft group within the shared WAL. Its methods are safe for concurrent use with any
 // method except Log.Close. The changes of a Log.Append are visible to them once that call returns.
 type Group struct {
-	id GroupID
+	id        GroupID
+	syncCount *atomic.Uint64
 	// pinsSegments is true if a few old entries of this group keep several segments from being reclaimed.
 	pinsSegments atomic.Bool
 
@@ -54,6 +55,10 @@ type Group struct {
 
 // ID returns the ID of the group.
 func (g *Group) ID() GroupID { return g.id }
+
+// SyncCount returns how many fsyncs the shared WAL has completed. It shows that the disk works during a long append:
+// one that starts a segment takes several fsyncs, and may first wait for another group's append.
+func (g *Group) SyncCount() uint64 { return g.syncCount.Load() }
 
 // entryLocation records in memory where on disk an entry is stored, and the entry's term.
 type entryLocation struct {

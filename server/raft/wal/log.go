@@ -71,6 +71,7 @@ type Log struct {
 	sizeBytes    atomic.Int64
 	segmentBytes atomic.Int64 // the size at which a new segment is started; see Adapt
 	spares       sparePool
+	syncCount    atomic.Uint64
 
 	mu         sync.Mutex // guards the next three fields; never held across I/O
 	groupsByID map[GroupID]*Group
@@ -97,10 +98,21 @@ func (l *Log) Group(id GroupID) *Group {
 	defer l.mu.Unlock()
 	g := l.groupsByID[id]
 	if g == nil {
-		g = &Group{id: id}
+		g = &Group{id: id, syncCount: &l.syncCount}
 		l.groupsByID[id] = g
 	}
 	return g
+}
+
+// syncFile and syncDir perform all fsyncs of an append, so that Group.SyncCount includes them.
+func (l *Log) syncFile(s *segment) error {
+	defer l.syncCount.Add(1)
+	return s.file.Sync()
+}
+
+func (l *Log) syncDir() error {
+	defer l.syncCount.Add(1)
+	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 
 // SizeBytes returns the total file size of the live segments.

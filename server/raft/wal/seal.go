@@ -22,7 +22,7 @@ func (l *Log) sealSegment(s *segment, nextFirstAppend uint64) error {
 		s.sizeBytes += grownBytes
 		l.sizeBytes.Add(grownBytes)
 	}
-	if err := s.file.Sync(); err != nil {
+	if err := l.syncFile(s); err != nil {
 		return fmt.Errorf("seal %s: %w", s.path, err)
 	}
 	return nil

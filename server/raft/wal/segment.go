@@ -88,13 +88,13 @@ func (l *Log) initSegmentFile(s *segment, firstAppend uint64) error {
 	if _, err := s.file.WriteAt(l.padToPage(s, h.encode(), 0), 0); err != nil {
 		return err
 	}
-	if err := s.file.Sync(); err != nil {
+	if err := l.syncFile(s); err != nil {
 		return err
 	}
 	if err := l.opts.FS.Rename(spare, s.path); err != nil {
 		return err
 	}
-	return l.opts.FS.SyncDir(l.opts.Dir)
+	return l.syncDir()
 }
 
 // openSpareFile sets s.file to a reclaimed segment file if there is one, and otherwise to a new file with a

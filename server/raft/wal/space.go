@@ -47,14 +47,14 @@ func (l *Log) recycleSegment(s *segment) error {
 		if err := l.opts.FS.Remove(s.path); err != nil {
 			return err
 		}
-		return l.opts.FS.SyncDir(l.opts.Dir)
+		return l.syncDir()
 	}
 	spare := spareFile{l.filePath(spareFileName(s.seq)), s.sizeBytes}
 	if err := l.opts.FS.Rename(s.path, spare.path); err != nil {
 		return err
 	}
 	l.spares.add(spare)
-	return l.opts.FS.SyncDir(l.opts.Dir)
+	return l.syncDir()
 }
 
 // sparePool is safe for concurrent use.

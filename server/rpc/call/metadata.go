@@ -55,12 +55,12 @@ type Metadata struct {
 
 // RecordAndValidateRequest increments the client request metric for an RPC. It returns an error if the client's
 // API version is invalid, or if the client requires a leader and there is none (leader is 0).
-func (h *Metadata) RecordAndValidateRequest(leader uint64) error {
+func (h *Metadata) RecordAndValidateRequest(hasLeader bool) error {
 	if h.RequestCounter == nil {
 		return rpctypes.ErrGRPCInvalidClientAPIVersion
 	}
 	h.RequestCounter.Inc()
-	if h.RequiresLeader && leader == 0 {
+	if h.RequiresLeader && !hasLeader {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return nil

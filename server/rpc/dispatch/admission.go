@@ -25,17 +25,17 @@ const catchUpTimeout = 7 * time.Second
 func (k *Keyspace) admit(ctx context.Context, h *call.Metadata, request any) error {
 	m := h.Method
 	st := k.backend.Status()
-	if h.RequiresLeader && st.IsElecting {
+	if h.RequiresLeader && st.ServingState == raftgroup.ServingSoon {
 		if err := call.SuspendIfInline(ctx); err != nil {
 			return err
 		}
 		st = k.awaitElection(ctx)
 	}
-	if err := k.redirectIfCutOff(ctx, h, request, &st); err != nil {
+	if err := k.redirectOnFault(ctx, h, request, &st); err != nil {
 		return err
 	}
 	if !m.IsStream && !k.backend.IsCaughtUp() {
-		if err := k.awaitCatchUp(ctx, m); err != nil {
+		if err := k.awaitCatchUp(ctx, h, request); err != nil {
 			return err
 		}
 		st = k.backend.Status()
@@ -50,11 +50,11 @@ func (k *Keyspace) admit(ctx context.Context, h *call.Metadata, request any) err
 			return err
 		}
 	}
-	if err := h.RecordAndValidateRequest(st.LeaderID); err != nil {
+	if err := h.RecordAndValidateRequest(hasLeaderFor(m, st)); err != nil {
 		return err
 	}
 	if m.IsStream {
-		if err := k.awaitCatchUp(ctx, m); err != nil {
+		if err := k.awaitCatchUp(ctx, h, request); err != nil {
 			return err
 		}
 	}
@@ -67,7 +67,7 @@ func (k *Keyspace) awaitElection(ctx context.Context) raftgroup.Status {
 	for {
 		changed := k.backend.LeaderChanged()
 		st := k.backend.Status()
-		if !st.IsElecting {
+		if st.ServingState != raftgroup.ServingSoon {
 			return st
 		}
 		select {
@@ -78,8 +78,9 @@ func (k *Keyspace) awaitElection(ctx context.Context) raftgroup.Status {
 	}
 }
 
-// awaitCatchUp applies the method's policy.CatchUpRule.
-func (k *Keyspace) awaitCatchUp(ctx context.Context, m *call.Method) error {
+// awaitCatchUp applies the method's policy.CatchUpRule. An RPC that waits is redirected if a fault shows meanwhile.
+func (k *Keyspace) awaitCatchUp(ctx context.Context, h *call.Metadata, request any) error {
+	m := h.Method
 	if k.backend.IsCaughtUp() {
 		return nil
 	}
@@ -98,14 +99,26 @@ func (k *Keyspace) awaitCatchUp(ctx context.Context, m *call.Method) error {
 	if !m.IsStream {
 		timeout = time.After(catchUpTimeout)
 	}
-	select {
-	case <-k.backend.CaughtUp():
-		return nil
-	case <-timeout:
-	case <-ctx.Done():
-		if errors.Is(ctx.Err(), context.Canceled) {
-			return rpcerr.ToGRPC(ctx.Err())
+	for {
+		changed := k.backend.LeaderChanged()
+		st := k.backend.Status()
+		if err := k.redirectOnFault(ctx, h, request, &st); err != nil {
+			return err
+		}
+		if h.RequiresLeader && st.ServingState.IsFault() && !hasLeaderFor(m, st) {
+			return rpctypes.ErrGRPCNoLeader
+		}
+		select {
+		case <-changed:
+		case <-k.backend.CaughtUp():
+			return nil
+		case <-timeout:
+			return rpctypes.ErrGRPCNoLeader
+		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.Canceled) {
+				return rpcerr.ToGRPC(ctx.Err())
+			}
+			return rpctypes.ErrGRPCNoLeader
 		}
 	}
-	return rpctypes.ErrGRPCNoLeader
 }

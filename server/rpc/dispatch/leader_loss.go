@@ -5,8 +5,52 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"metastore.io/metastore/server/raft/raftgroup"
+	"metastore.io/metastore/server/rpc/call"
 )
+
+// hasLeaderFor reports whether an RPC that requires a leader may be served.
+func hasLeaderFor(m *call.Method, st raftgroup.Status) bool {
+	if isKeepAlive(m) {
+		return hasLeaderForRenewals(st)
+	}
+	return st.HasUsableLeader()
+}
+
+func hasLeaderForRenewals(st raftgroup.Status) bool {
+	return st.LeaderID != 0 && !cannotRenewLeases(st)
+}
+
+// streamMonitors end the streams that should continue on another member.
+type streamMonitors struct{ requireLeader, requireLeaderKeepAlive, redirectedKeepAlive leaderLossMonitor }
+
+func newStreamMonitors(b Backend, leaderLossTimeout time.Duration) streamMonitors {
+	noLeaderUnless := func(hasLeader func(raftgroup.Status) bool) leaderLossMonitor {
+		isLost := func(st raftgroup.Status) bool { return !hasLeader(st) }
+		return leaderLossMonitor{backend: b, isLost: isLost, timeout: leaderLossTimeout, cause: rpctypes.ErrGRPCNoLeader}
+	}
+	return streamMonitors{
+		requireLeader:          noLeaderUnless(raftgroup.Status.HasUsableLeader),
+		requireLeaderKeepAlive: noLeaderUnless(hasLeaderForRenewals),
+		redirectedKeepAlive:    leaderLossMonitor{backend: b, isLost: cannotRenewLeases, timeout: minRedirectDelay, cause: errRedirect},
+	}
+}
+
+// monitorFor returns the monitor of a stream, or nil. Open watches are not redirected, because a quiet one would resume
+// from a revision that may have been compacted since.
+func (m *streamMonitors) monitorFor(h *call.Metadata) *leaderLossMonitor {
+	switch {
+	case isRedirectedKeepAlive(h):
+		return &m.redirectedKeepAlive
+	case !h.RequiresLeader:
+		return nil
+	case isKeepAlive(h.Method):
+		return &m.requireLeaderKeepAlive
+	}
+	return &m.requireLeader
+}
 
 // leaderLossMonitor cancels its streams with cause whenever isLost has held for timeout. Its goroutine runs only while
 // it has streams.

@@ -5,12 +5,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/raft/raftgroup"
 	"metastore.io/metastore/server/rpc/call"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/policy"
 )
 
 // errRedirect is the only error after which etcd's Go client retries even a write, on its next endpoint
@@ -26,22 +27,32 @@ const (
 	maxRedirectDelay = 2 * time.Second
 	// redirectDeadlineDivisor makes 100 attempts use 97% of the time until the deadline.
 	redirectDeadlineDivisor = 30
+	// streamDeadlineDivisor is the same for a stream, which may get only two attempts.
+	streamDeadlineDivisor = 3
 )
 
 func redirectDelay(ctx context.Context, m *call.Method) time.Duration {
-	if !m.Repeatable {
+	divisor := time.Duration(redirectDeadlineDivisor)
+	if isRefusable(m) {
+		divisor = streamDeadlineDivisor
+	} else if !m.Repeatable {
 		return minRedirectDelay
 	}
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return maxRedirectDelay
 	}
-	return min(max(time.Until(deadline)/redirectDeadlineDivisor, minRedirectDelay), maxRedirectDelay)
+	return min(max(time.Until(deadline)/divisor, minRedirectDelay), maxRedirectDelay)
 }
 
-// redirectIfCutOff sends an RPC to another member if this one cannot serve it.
-func (k *Keyspace) redirectIfCutOff(ctx context.Context, h *call.Metadata, request any, st *raftgroup.Status) error {
-	if !st.IsCutOff || st.IsLearner || !mayRedirect(h, request, st) {
+// isRefusable reports whether a method is redirected by refusing its stream. etcd's Go client retries no such stream
+// after an error, but gRPC repeats one that is refused, once.
+func isRefusable(m *call.Method) bool { return m.IsStream && !m.IsBidirectional }
+
+// redirectOnFault sends an RPC to another member if this one cannot serve it. request is nil for a stream that has not
+// received its request. st is updated if the RPC has waited.
+func (k *Keyspace) redirectOnFault(ctx context.Context, h *call.Metadata, request any, st *raftgroup.Status) error {
+	if !k.shouldRedirect(h, request, st) {
 		return nil
 	}
 	if err := call.SuspendIfInline(ctx); err != nil {
@@ -51,50 +62,45 @@ func (k *Keyspace) redirectIfCutOff(ctx context.Context, h *call.Metadata, reque
 		if err := call.Sleep(ctx, min(minRedirectDelay, time.Until(end))); err != nil {
 			return err
 		}
-		if *st = k.backend.Status(); !st.IsCutOff {
+		if *st = k.backend.Status(); !k.shouldRedirect(h, request, st) {
 			return nil
 		}
+	}
+	if h.FollowsRedirects && isRefusable(h.Method) {
+		grpcserver.RefuseStream(ctx)
 	}
 	return errRedirect
 }
 
-func mayRedirect(h *call.Metadata, request any, st *raftgroup.Status) bool {
+func (k *Keyspace) shouldRedirect(h *call.Metadata, request any, st *raftgroup.Status) bool {
+	if !st.ServingState.IsFault() || st.IsLearner {
+		return false
+	}
+	m := h.Method
+	servesNoData := !k.backend.IsCaughtUp()
 	if isRedirectedKeepAlive(h) {
 		// The client requires a leader for all keep-alive streams. "no leader" ends the leases whose users have asked
 		// for that too, so it must come no earlier than on a stream that had stayed open.
-		return !st.IsLeaderless
+		return (cannotRenewLeases(*st) || servesNoData) && !st.IsLeaderless
+	}
+	// The client would reopen a watch forever, and so never learn that the member has no use of a leader.
+	if h.RequiresLeader && (st.LeaderID == 0 || m.IsBidirectional) {
+		return false
+	}
+	if servesNoData && m.Data != policy.NoData && h.FollowsRedirects {
+		return true
 	}
 	// Any other client may fail, so it waits for as long as an election can take. etcd's gRPC proxy is one of them, but
 	// passes the error on to clients that retry.
 	hasWaitedEnough := h.AllowsRedirects && st.IsLeaderless
 	isClientEligible := h.FollowsRedirects || hasWaitedEnough
-	return isClientEligible && !h.RequiresLeader && h.Method.Redirect.Matches(request)
+	return isClientEligible && request != nil && m.Redirect.Matches(request)
 }
 
-func isRedirectedKeepAlive(h *call.Metadata) bool {
-	return h.FollowsRedirects && h.Method.FullName == pb.Lease_LeaseKeepAlive_FullMethodName
-}
+// cannotRenewLeases is true of only one fault, because a member needs neither its disk nor its state to forward a
+// renewal. A client that knows no other member would lose its leases if it were turned away.
+func cannotRenewLeases(st raftgroup.Status) bool { return st.ServingState == raftgroup.CutOff }
 
-// streamMonitors end the streams that should continue on another member.
-type streamMonitors struct{ requireLeader, keepAlive leaderLossMonitor }
+func isKeepAlive(m *call.Method) bool { return m.FullName == pb.Lease_LeaseKeepAlive_FullMethodName }
 
-func newStreamMonitors(b Backend, leaderLossTimeout time.Duration) streamMonitors {
-	isLeaderless := func(s raftgroup.Status) bool { return s.LeaderID == 0 }
-	isCutOff := func(s raftgroup.Status) bool { return s.IsCutOff }
-	return streamMonitors{
-		requireLeader: leaderLossMonitor{backend: b, isLost: isLeaderless, timeout: leaderLossTimeout, cause: rpctypes.ErrGRPCNoLeader},
-		keepAlive:     leaderLossMonitor{backend: b, isLost: isCutOff, timeout: minRedirectDelay, cause: errRedirect},
-	}
-}
-
-// monitorFor returns the monitor of a stream, or nil. Watches are not redirected, because a quiet one would resume
-// from a revision that may have been compacted since.
-func (m *streamMonitors) monitorFor(h *call.Metadata) *leaderLossMonitor {
-	switch {
-	case isRedirectedKeepAlive(h):
-		return &m.keepAlive
-	case h.RequiresLeader:
-		return &m.requireLeader
-	}
-	return nil
-}
+func isRedirectedKeepAlive(h *call.Metadata) bool { return h.FollowsRedirects && isKeepAlive(h.Method) }

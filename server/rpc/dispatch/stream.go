@@ -76,12 +76,14 @@ func (s *streamCall) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-// RecvMsg implements grpc.ServerStream.
+// RecvMsg implements grpc.ServerStream. It redirects a stream by its only request, which admit could not see.
 func (s *streamCall) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
 	if err == nil && s.keepsRequest {
 		s.keepsRequest = false
 		s.firstRequest.Store(m)
+		st := s.keyspace.backend.Status()
+		return s.keyspace.redirectOnFault(s.ctx, call.MetadataFromContext(s.ctx), m, &st)
 	}
 	return err
 }

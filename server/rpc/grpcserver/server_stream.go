@@ -3,6 +3,7 @@ package grpcserver
 import (
 	"context"
 
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
@@ -152,6 +153,22 @@ func (x *stream) popMessage() encodedMessage {
 	x.recvBuf.unreadBytes -= first.sizeBytes()
 	x.updateRequestMemoryUsage()
 	return first
+}
+
+// RefuseStream resets the stream of the RPC in ctx with REFUSED_STREAM, which gRPC clients retry transparently. The RPC
+// must have had no effect and sent nothing. RefuseStream is a no-op if the RPC is not served by this package.
+func RefuseStream(ctx context.Context) {
+	x := streamFromContext(ctx)
+	if x == nil {
+		return
+	}
+	x.conn.mu.Lock()
+	if !x.closed {
+		x.conn.resetRPCStream(x, http2.ErrCodeRefusedStream)
+		x.conn.scheduleWrite()
+	}
+	x.conn.mu.Unlock()
+	x.cancelHandler()
 }
 
 // SetInlineMessageHandler lets the goroutine that reads the connection respond to small stream messages while

@@ -19,8 +19,8 @@ type Row struct {
 	Learner RequestFilter
 	// BeforeCatchUp says what a restarted member does with a call until it has caught up.
 	BeforeCatchUp CatchUpRule
-	// Redirect selects the unary requests that a member sends elsewhere while it is cut off. They must need a leader,
-	// and must not be about this member.
+	// Redirect selects the requests that a member sends elsewhere while it cannot serve. They must need a leader, and
+	// must not be about this member. Unlike the other filters, it gets the request of a stream that has only one.
 	Redirect RequestFilter
 	// Repeatable is set for a redirected method if etcd's Go client also repeats it after a timeout.
 	Repeatable bool

@@ -18,7 +18,8 @@ var ByMethod = map[string]*Row{
 		Redirect: isLinearizableRange, Repeatable: true, Audit: AuditRead,
 	},
 	pb.KV_RangeStream_FullMethodName: {
-		Caller: CheckedByHandler, Tenants: true, Data: KeyData, SendTimeout: true, Audit: AuditRead,
+		Caller: CheckedByHandler, Tenants: true, Data: KeyData, SendTimeout: true,
+		Redirect: isLinearizableRange, Audit: AuditRead,
 	},
 	pb.KV_Put_FullMethodName: {
 		Caller: CheckedOnApply, Tenants: true, Data: KeyData, Redirect: everyRequest, Audit: AuditWrite,

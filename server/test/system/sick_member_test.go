@@ -1,9 +1,12 @@
 package system
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -19,6 +22,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"metastore.io/metastore/hack/test/fault"
@@ -141,6 +145,75 @@ func TestCutOffFollowerKeepsClientsWithoutRedirects(t *testing.T) {
 		}
 	}
 	t.Error("no put waited on the follower")
+}
+
+func TestMemberHoldsClientsWhileItCatchesUp(t *testing.T) {
+	t.Parallel()
+	members := member.NewCluster(t, member.StorageEngines()[0], 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")
+	links := connectByRelays(t, members)
+	member.StartAll(members)
+	ctx := member.ContextWithTimeout(t, 2*time.Minute)
+	leader := member.Leader(t, members)
+	late := member.AllExcept(members, leader)[0]
+	late.Kill()
+	c := member.Connect(t, leader)
+	for range 100 {
+		value := make([]byte, 30<<10)
+		must(rand.Read(value))(t)
+		must(c.Put(ctx, "k", string(value)))(t)
+	}
+	links.SetFault(len(members), fault.Link{Rate: 20 << 10}, fault.LinksTo(slices.Index(members, late)))
+	late.Start()
+	member.Eventually(t, member.StartTimeout, func() error {
+		r, err := (&http.Client{Timeout: 5 * time.Second}).Get(late.ClientURL() + "/readyz")
+		if err != nil {
+			return err
+		}
+		defer r.Body.Close()
+		if body := must(io.ReadAll(r.Body))(t); !strings.Contains(string(body), "the member is catching up") {
+			return fmt.Errorf("/readyz says %s", body)
+		}
+		return nil
+	})
+	if got := member.HTTPGet(t, late.ClientURL()+"/livez"); got != "ok\n" {
+		t.Errorf("/livez says %s", got)
+	}
+
+	// A client that follows no redirects uses an endpoint as soon as its connection is ready.
+	plain := must(grpc.NewClient(late.ClientAddr, grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+	defer plain.Close()
+	plain.Connect()
+	plain.WaitForStateChange(ctx, connectivity.Idle)
+	if plain.WaitForStateChange(member.ContextWithTimeout(t, 500*time.Millisecond), connectivity.Connecting) {
+		t.Errorf("a client's connection is %v", plain.GetState())
+	}
+	links.Heal()
+	must(pb.NewKVClient(plain).Put(ctx, &pb.PutRequest{Key: []byte("k")}, grpc.WaitForReady(true)))(t)
+}
+
+// Of equal members, the one with the lowest ID would campaign first.
+func TestRemoteMemberDoesNotWinAfterLeaderCrash(t *testing.T) {
+	t.Parallel()
+	members := member.StartCluster(t, member.StorageEngines()[0], 3, slowElectionFlags...)
+	leader := member.Leader(t, members)
+	followers := member.AllExcept(members, leader)
+	slices.SortFunc(followers, func(a, b *member.Member) int { return cmp.Compare(member.ID(t, a), member.ID(t, b)) })
+	remote, local := followers[0], followers[1]
+	connections := func() int { return strings.Count(remote.Output.String(), "established TCP streaming connection") }
+	remote.Kill()
+	before := connections()
+	remote.StartWithArgs(append(remote.Args(), "--election-timeout=50000"))
+	member.Eventually(t, member.StartTimeout, func() error {
+		if connections() < before+2 {
+			return errors.New("the remote member has not connected to both peers")
+		}
+		return nil
+	})
+	member.RequireEqualKVHashes(t, members)
+	leader.Kill()
+	if next := member.Leader(t, followers); next != local {
+		t.Errorf("%s leads", next.Name)
+	}
 }
 
 func TestFarLeaderHandsOverAllGroups(t *testing.T) {

@@ -44,8 +44,8 @@ func (f *Flags) registerMetaStoreFlags(fs *pflag.FlagSet) {
 	RegisterStorageEngineFlag(fs, &c.StorageEngine)
 	fs.BoolVar(&c.QuotaProtection, "quota-protection", false, "Near a quota, refuse new keys and growth only under the largest "+
 		"prefixes, compact history early, and disarm NOSPACE when space is free.")
-	fs.BoolVar(&c.RedirectClients, "redirect-clients", c.RedirectClients, "While this member is cut off from the leader, make "+
-		"etcd's Go client retry on its other endpoints instead of waiting.")
+	fs.BoolVar(&c.RedirectClients, "redirect-clients", c.RedirectClients, "While this member is cut off from the leader, "+
+		"catches up or has a disk that hangs, make etcd's Go client retry on its other endpoints instead of waiting.")
 	fs.BoolVar(&c.SlowLeaderTransfer, "slow-leader-transfer", c.SlowLeaderTransfer, "Transfer leadership if this member "+
 		"responds much more slowly than the others, because it lacks CPU time or is far away.")
 	fs.StringVar(&c.KeyspaceDomain, "keyspace-domain", "", "Comma-separated list of DNS domains for keyspace routing: "+

@@ -89,13 +89,15 @@ func checkQuorumForRemoval(leaving Voter, n, started, healthy int) error {
 }
 
 // CheckLearnerReady returns an error if a learner lags too far behind the leader to be promoted. A learner
-// that was just added and is not in the leader's status yet is not ready either.
+// that was just added and is not in the leader's status yet is not ready either. Nor is a silent one, which would raise
+// the quorum without contributing to it.
 func CheckLearnerReady(s raftgroup.Status, learner uint64) error {
 	if !s.IsLeader() {
 		return ErrLeadershipLost
 	}
 	match, known := s.MatchIndexByMember[learner]
-	if !known || match*100 < s.MatchIndexByMember[s.ID]*minLearnerProgressPercent {
+	isBehind := match*100 < s.MatchIndexByMember[s.ID]*minLearnerProgressPercent
+	if !known || isBehind || slices.Contains(s.SilentLearnerIDs, learner) {
 		return raftgroup.ErrLearnerNotReady
 	}
 	return nil
