@@ -75,3 +75,44 @@ func TestSectorsWritten(t *testing.T) {
 		t.Errorf("no device: got %v", n)
 	}
 }
+
+func TestStepIsWorseOnlyBeyondTheTolerance(t *testing.T) {
+	quiet := stepCounts{Requests: 3000}
+	election := stepCounts{Requests: 3000, FailedRequests: 400, LeaderChanges: 1}
+	for _, c := range []struct {
+		etcd, got stepCounts
+		want      string
+	}{
+		{quiet, stepCounts{FailedRequests: 30, Snapshots: 1}, ""},
+		{quiet, stepCounts{FailedRequests: 31}, "31 failed requests"},
+		{quiet, stepCounts{LostLeases: 1}, "1 lost leases"},
+		{quiet, stepCounts{SilentWatches: 1}, "1 silent watches"},
+		{quiet, stepCounts{LeaderChanges: 1}, "1 leader changes"},
+		{quiet, stepCounts{Snapshots: 2}, "2 snapshots"},
+		{election, stepCounts{FailedRequests: 650, LeaderChanges: 3}, ""},
+		{election, stepCounts{FailedRequests: 651}, "651 failed requests"},
+		{election, stepCounts{LeaderChanges: 4}, "4 leader changes"},
+	} {
+		c.got.Requests = c.etcd.Requests
+		err := c.got.compareWith(c.etcd)
+		if (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(err.Error(), c.want) {
+			t.Errorf("%v: got %v, want %q", c.got, err, c.want)
+		}
+	}
+}
+
+func TestDefaultSeedsDrawEveryFault(t *testing.T) {
+	seeds, err := parseSeeds(defaultSeeds)
+	if err != nil {
+		t.Fatal(err)
+	}
+	drawn := map[*scheduledFault]bool{}
+	for _, seed := range seeds {
+		for _, step := range drawSchedule(seed) {
+			drawn[step.fault] = true
+		}
+	}
+	if len(drawn) != len(scheduledFaults) {
+		t.Errorf("%d of %d faults", len(drawn), len(scheduledFaults))
+	}
+}

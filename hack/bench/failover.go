@@ -56,12 +56,8 @@ func measureFailover(ctx context.Context, c *cluster) ([]figure, error) {
 // findLeader returns the leader and the other members.
 func findLeader(ctx context.Context, members []*member) (leader *member, others []*member, err error) {
 	for _, m := range members {
-		conn, err := m.dial()
+		s, err := m.status(ctx)
 		if err != nil {
-			return nil, nil, err
-		}
-		s, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
-		if err := errors.Join(err, conn.Close()); err != nil {
 			return nil, nil, err
 		}
 		if s.Leader == s.Header.MemberId {

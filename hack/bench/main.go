@@ -40,6 +40,8 @@ type settings struct {
 	Skip           []string `json:"skip,omitempty"`
 	Incompressible bool     `json:"incompressible,omitempty"`
 	MemoryMiB      int64    `json:"memoryMiB,omitempty"`
+	Seeds          []int    `json:"seeds,omitempty"`
+	Parallel       int      `json:"-"`
 	cgroup         string
 	diskDir        string
 	outDir         string
@@ -74,7 +76,7 @@ func parse(args []string) (s settings, err error) {
 	fs.StringVar(&s.Bare, "bare", "", "path to the hack/bench/bare binary, a baseline for the put workloads")
 	engines := fs.String("engine", "rocksdb,memory", "comma-separated MetaStore storage engines")
 	names := fs.String("workload", "short",
-		"short, all, sick-member, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
+		"short, all, sick-member, fault-schedule, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
 	fs.IntVar(&s.Rounds, "rounds", 5, "number of runs per server and workload")
 	fs.Float64Var(&s.Seconds, "seconds", 2, "duration of one run, in seconds")
 	members := fs.String("members", "1", "1, 3 or 1,3")
@@ -90,6 +92,8 @@ func parse(args []string) (s settings, err error) {
 	fs.Int64Var(&s.MemoryMiB, "memory-mib", 0, "memory limit of each server process, in MiB; requires -cgroup")
 	fs.StringVar(&s.cgroup, "cgroup", "", "cgroup directory (v1 or v2) in which to create the cgroups for -memory-mib")
 	fs.StringVar(&s.diskDir, "disk-folder", "dist/bench", "parent of the data directories with -disk="+diskReal)
+	seeds := fs.String("seeds", defaultSeeds, "seeds of the "+scheduleWorkload+" workload, as comma-separated numbers or ranges")
+	fs.IntVar(&s.Parallel, "parallel", 2, "number of seeds that run concurrently")
 	fs.StringVar(&s.outDir, "out", "dist/bench", "directory for the results")
 	if err := fs.Parse(args); err != nil {
 		return s, err
@@ -104,7 +108,30 @@ func parse(args []string) (s settings, err error) {
 		n, _ := strconv.Atoi(m) // a parse error yields 0, which validate rejects
 		s.Members = append(s.Members, n)
 	}
+	if s.runsSchedules() {
+		if s.Seeds, err = parseSeeds(*seeds); err != nil {
+			return s, err
+		}
+	}
 	return s, s.validate()
+}
+
+func (s *settings) runsSchedules() bool { return slices.Equal(s.Workloads, []string{scheduleWorkload}) }
+
+func parseSeeds(list string) (seeds []int, err error) {
+	const maxSeed = 1_000_000
+	for item := range strings.SplitSeq(list, ",") {
+		from, to, _ := strings.Cut(item, "-")
+		first, _ := strconv.Atoi(from) // a parse error yields 0, which is rejected
+		last, _ := strconv.Atoi(cmp.Or(to, from))
+		if first < 1 || last < first || last > maxSeed {
+			return nil, fmt.Errorf("-seeds=%s is not valid: must be numbers from 1 to %d or ranges, such as 3,10-20", list, maxSeed)
+		}
+		for seed := first; seed <= last; seed++ {
+			seeds = append(seeds, seed)
+		}
+	}
+	return seeds, nil
 }
 
 func (s *settings) validate() error {
@@ -127,8 +154,8 @@ func (s *settings) validate() error {
 		}
 	}
 	for _, w := range s.Workloads {
-		if !slices.Contains(workloadNames(false), w) {
-			return invalid("workload", w, "short, all, sick-member, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
+		if !slices.Contains(workloadNames(false), w) && !s.runsSchedules() {
+			return invalid("workload", w, "short, all, sick-member, fault-schedule, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
 		}
 	}
 	for _, group := range s.Skip {
@@ -139,6 +166,10 @@ func (s *settings) validate() error {
 	switch {
 	case s.Rounds < 1:
 		return invalid("rounds", s.Rounds, "1 or more")
+	case s.Parallel < 1:
+		return invalid("parallel", s.Parallel, "1 or more")
+	case s.runsSchedules() && s.Etcd == "":
+		return invalid("etcd", s.Etcd, "set with -workload="+scheduleWorkload)
 	case s.Seconds < 0.1:
 		return invalid("seconds", s.Seconds, "0.1 or more")
 	case s.Pods < minPods:
@@ -198,6 +229,11 @@ func (s *settings) servers(workload string) []server {
 			list[i].flags = append(list[i].flags, quota)
 		}
 	}
+	if workload == scheduleWorkload {
+		for i := range list {
+			list[i].flags = append(list[i].flags, scheduleFlags...)
+		}
+	}
 	if s.Bare != "" && strings.HasPrefix(workload, "put-") {
 		list = append(list, server{name: "grpc-go alone", binary: s.Bare})
 	}
@@ -209,6 +245,11 @@ func run(ctx context.Context, s settings) error {
 	results := &results{Began: time.Now().UTC(), Settings: s}
 	if err := os.MkdirAll(s.outDir, 0o755); err != nil {
 		return err
+	}
+	if s.runsSchedules() {
+		var err error
+		results.Comparisons, err = s.compareSchedules(ctx)
+		return errors.Join(err, results.write(s.outDir))
 	}
 	var failures []error
 	for _, disk := range s.Disks {

@@ -28,6 +28,8 @@ type report struct {
 		RSSPeakBytes float64 `json:"rssPeakBytes"`
 	} `json:"server"`
 	Figures []figure `json:"figures,omitempty"`
+	// Steps holds the results of the fault-schedule workload.
+	Steps []stepCounts `json:"steps,omitempty"`
 	// Refused names the figures that have no value, because the server refused the request.
 	Refused []string `json:"refused,omitempty"`
 	// WrittenBytes and DataBytes are measured by this command. WrittenBytes is all data written to the device
@@ -66,8 +68,9 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 	srv.cgroupParent = s.cgroup
 	srv.memoryBytes = s.MemoryMiB << 20
 	scenario, isSick := findSickScenario(c.Workload)
-	srv.hasFaultyDisks = scenario.fault.needsDisks
-	if scenario.fault.needsRelays {
+	isSchedule := c.Workload == scheduleWorkload
+	srv.hasFaultyDisks = scenario.fault.needsDisks || isSchedule
+	if scenario.fault.needsRelays || isSchedule {
 		srv.links = fault.NewLinks()
 	}
 	running := &cluster{settings: s, server: srv, dir: dir}
@@ -81,6 +84,9 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 		return nil, err
 	}
 	switch {
+	case isSchedule:
+		r, err = runSchedule(ctx, running, drawSchedule(c.Seed))
+		err = errors.Join(err, running.saveLogs(filepath.Join(s.outDir, fmt.Sprint("seed-", c.Seed), srv.name)))
 	case isSick:
 		r, err = scenario.measure(ctx, running)
 	case c.Workload == podsWorkload:
@@ -111,6 +117,15 @@ func (s *settings) measure(ctx context.Context, srv server, c comparison) (r *re
 		r.DataBytes += float64(diskUsageBytes(m.dir))
 	}
 	return r, nil
+}
+
+func (c *cluster) saveLogs(dir string) error {
+	err := os.MkdirAll(dir, 0o755)
+	for _, m := range c.members {
+		text, readErr := os.ReadFile(m.dir + ".log")
+		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(dir, m.name+".log"), text, 0o644))
+	}
+	return err
 }
 
 // load runs the load generator against members. args is "bench", followed by a scenario and its flags.

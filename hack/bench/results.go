@@ -23,6 +23,7 @@ type comparison struct {
 	Disk     string          `json:"disk"`
 	Members  int             `json:"members"`
 	Workload string          `json:"workload"`
+	Seed     int             `json:"seed,omitempty"`
 	Servers  []serverResults `json:"servers"` // etcd first
 }
 

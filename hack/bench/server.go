@@ -180,7 +180,7 @@ func command(ctx context.Context, pin bool, core string, argv []string) *exec.Cm
 }
 
 func (m *member) run(logName string) error {
-	log, err := os.Create(logName)
+	log, err := os.OpenFile(logName, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 	if err != nil {
 		return err
 	}

@@ -93,11 +93,7 @@ func (s sickScenario) measure(ctx context.Context, c *cluster) (*report, error) 
 	if len(c.members) != 3 {
 		return nil, fmt.Errorf("the %s workload needs 3 members, got %d", s.name, len(c.members))
 	}
-	defer func() { // A graceful shutdown of all members can take etcd several seconds.
-		for _, m := range c.members {
-			kill(c, m)
-		}
-	}()
+	defer c.killAll()
 	victim, followers, err := findLeader(ctx, c.members)
 	if err != nil {
 		return nil, err
@@ -180,6 +176,13 @@ func kill(_ *cluster, m *member) func() error {
 	return func() error {
 		<-m.exited
 		return m.restart()
+	}
+}
+
+// killAll saves time, because a graceful shutdown of all members can take etcd several seconds.
+func (c *cluster) killAll() {
+	for _, m := range c.members {
+		kill(c, m)
 	}
 }
 

@@ -39,7 +39,15 @@ type sickClients struct {
 }
 
 // startSickClients opens watchClients watches and keeps one lease alive on each of the members.
-func startSickClients(ctx context.Context, members []*member) (_ *sickClients, err error) {
+func startSickClients(ctx context.Context, members []*member) (*sickClients, error) {
+	return startClients(ctx, members, func(s *sickClients) []streamOpener {
+		streams := []streamOpener{s.keepAlive(func(clientv3.Lease) {}), s.watch(busyPrefix)}
+		return append(streams, slices.Repeat([]streamOpener{s.watch("/quiet/")}, watchClients-1)...)
+	})
+}
+
+// startClients opens each of the streams on each of the members.
+func startClients(ctx context.Context, members []*member, streams func(*sickClients) []streamOpener) (_ *sickClients, err error) {
 	s := &sickClients{arrivalsByRevision: map[int64][]time.Time{}}
 	ctx, s.cancel = context.WithCancel(ctx)
 	defer time.AfterFunc(recoveryTimeout, s.cancel).Stop()
@@ -48,14 +56,13 @@ func startSickClients(ctx context.Context, members []*member) (_ *sickClients, e
 			s.close()
 		}
 	}()
-	if s.writer, err = s.connect(ctx, members); err != nil {
+	if s.writer, err = connectClient(ctx, members); err != nil {
 		return nil, err
 	}
-	if s.reader, err = s.connect(ctx, members); err != nil {
+	if s.reader, err = connectClient(ctx, members); err != nil {
 		return nil, err
 	}
-	streams := []streamOpener{s.keepAlive, s.watch(busyPrefix)}
-	for _, open := range append(streams, slices.Repeat([]streamOpener{s.watch("/quiet/")}, watchClients-1)...) {
+	for _, open := range streams(s) {
 		if err := s.openOnEachMember(ctx, members, open); err != nil {
 			return nil, err
 		}
@@ -68,8 +75,8 @@ func (s *sickClients) close() {
 	s.running.Wait()
 }
 
-// connect returns a client that is closed when ctx is canceled.
-func (s *sickClients) connect(ctx context.Context, members []*member) (*clientv3.Client, error) {
+// connectClient returns a client that is closed when ctx is canceled.
+func connectClient(ctx context.Context, members []*member) (*clientv3.Client, error) {
 	config := clientv3.Config{Logger: zap.NewNop(), DialKeepAliveTime: 30 * time.Second, DialKeepAliveTimeout: 10 * time.Second}
 	for _, m := range members {
 		config.Endpoints = append(config.Endpoints, m.clientURL)
@@ -81,85 +88,116 @@ func (s *sickClients) connect(ctx context.Context, members []*member) (*clientv3
 	return c, err
 }
 
-// streamOpener opens a stream on the member that the client chooses. follow reads it until ctx is canceled.
-type streamOpener func(ctx context.Context, c *clientv3.Client) (memberID uint64, follow func(), err error)
+// streamOpener opens a stream on the member that the client chooses.
+type streamOpener func(ctx context.Context, c *clientv3.Client) (openedStream, error)
+
+type openedStream struct {
+	memberID uint64
+	// onKeep, if not nil, is called unless the member has such a stream already.
+	onKeep func()
+	// follow reads the stream until its context is canceled.
+	follow func()
+}
 
 // openOnEachMember opens streams until it has one on each member. They may move later.
 func (s *sickClients) openOnEachMember(ctx context.Context, members []*member, open streamOpener) error {
-	c, err := s.connect(ctx, members)
+	c, err := connectClient(ctx, members)
 	if err != nil {
 		return err
 	}
 	for covered := map[uint64]bool{}; len(covered) < len(members); {
 		ctx, cancel := context.WithCancel(ctx)
-		id, follow, err := open(ctx, c)
+		stream, err := open(ctx, c)
 		switch {
 		case err != nil:
 			cancel()
 			return err
-		case covered[id]:
+		case covered[stream.memberID]:
 			cancel()
 		default:
-			covered[id] = true
+			covered[stream.memberID] = true
+			if stream.onKeep != nil {
+				stream.onKeep()
+			}
 			s.running.Go(func() {
 				defer cancel()
-				follow()
+				stream.follow()
 			})
 		}
 	}
 	return nil
 }
 
-// watch opens watches that require a leader, and reopens them when they are canceled.
+// watch opens watches that require a leader.
 func (s *sickClients) watch(prefix string) streamOpener {
-	return func(ctx context.Context, c *clientv3.Client) (uint64, func(), error) {
-		var next int64
-		open := func() clientv3.WatchChan {
-			return clientv3.NewWatcher(c).Watch(clientv3.WithRequireLeader(ctx), prefix,
-				clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(next), clientv3.WithCreatedNotify())
-		}
-		responses := open()
-		first := <-responses
-		if !first.Created {
-			return 0, nil, errors.Join(errors.New("a watch was not created"), first.Err())
-		}
-		return first.Header.MemberId, func() {
-			countCanceled := sync.OnceFunc(func() { s.canceledWatches.Add(1) })
-			for ; ctx.Err() == nil; responses = open() {
-				for r := range responses {
-					for _, e := range r.Events {
-						s.recordEvent(e.Kv.ModRevision)
-						next = e.Kv.ModRevision + 1
-					}
-				}
-				countCanceled()
-				sleep(ctx, 100*time.Millisecond)
-			}
-		}, nil
+	return func(ctx context.Context, c *clientv3.Client) (openedStream, error) {
+		countCanceled := sync.OnceFunc(func() { s.canceledWatches.Add(1) })
+		return watcher{prefix: prefix, requiresLeader: true, onEvent: s.recordEvent, onCancel: countCanceled}.open(ctx, c)
 	}
 }
 
-func (s *sickClients) keepAlive(ctx context.Context, c *clientv3.Client) (uint64, func(), error) {
-	lease, err := s.writer.Grant(ctx, sickLeaseTTLSeconds)
-	if err != nil {
-		return 0, nil, err
+// watcher is a watch that is reopened when it is canceled.
+type watcher struct {
+	prefix         string
+	requiresLeader bool
+	onEvent        func(revision int64)
+	onCancel       func()
+}
+
+func (w watcher) open(ctx context.Context, c *clientv3.Client) (openedStream, error) {
+	if w.requiresLeader {
+		ctx = clientv3.WithRequireLeader(ctx)
 	}
-	lessor := clientv3.NewLease(c)
-	context.AfterFunc(ctx, func() { _ = lessor.Close() })
-	responses, err := lessor.KeepAlive(ctx, lease.ID)
-	if err != nil {
-		return 0, nil, err
+	var next int64
+	open := func() clientv3.WatchChan {
+		return clientv3.NewWatcher(c).Watch(ctx, w.prefix,
+			clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(next), clientv3.WithCreatedNotify())
 	}
-	first, ok := <-responses
-	if !ok {
-		return 0, nil, errors.New("a lease was not renewed")
+	responses := open()
+	first := <-responses
+	if !first.Created {
+		return openedStream{}, errors.Join(errors.New("a watch was not created"), first.Err())
 	}
-	return first.MemberId, func() {
-		for ok {
-			_, ok = <-responses
+	follow := func() {
+		for ; ctx.Err() == nil; responses = open() {
+			for r := range responses {
+				for _, e := range r.Events {
+					w.onEvent(e.Kv.ModRevision)
+					next = e.Kv.ModRevision + 1
+				}
+			}
+			w.onCancel()
+			sleep(ctx, 100*time.Millisecond)
 		}
-		s.lostLeases.Add(1)
-	}, nil
+	}
+	return openedStream{memberID: first.Header.MemberId, follow: follow}, nil
+}
+
+// keepAlive opens streams that keep one lease alive. onKeep may add more.
+func (s *sickClients) keepAlive(onKeep func(clientv3.Lease)) streamOpener {
+	return func(ctx context.Context, c *clientv3.Client) (openedStream, error) {
+		lease, err := s.writer.Grant(ctx, sickLeaseTTLSeconds)
+		if err != nil {
+			return openedStream{}, err
+		}
+		lessor := clientv3.NewLease(c)
+		context.AfterFunc(ctx, func() { _ = lessor.Close() })
+		responses, err := lessor.KeepAlive(ctx, lease.ID)
+		if err != nil {
+			return openedStream{}, err
+		}
+		first, ok := <-responses
+		if !ok {
+			return openedStream{}, errors.New("a lease was not renewed")
+		}
+		follow := func() {
+			for range responses {
+			}
+			s.lostLeases.Add(1)
+			<-ctx.Done() // The stream may hold other leases.
+		}
+		return openedStream{memberID: first.MemberId, onKeep: func() { onKeep(lessor) }, follow: follow}, nil
+	}
 }
 
 func (s *sickClients) recordEvent(revision int64) {

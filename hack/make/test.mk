@@ -111,8 +111,8 @@ race-short-build: require-go
 	@$(STAGE) 'build: members with the race detector' go test -vet=off $(RACE_SHORT_FLAGS) -run '^$$'
 
 .PHONY: test-release
-test-release: ## run what CI leaves out: test-artifacts, race, test-rocksdb-versions, fuzz-short, conformance, demo-migration, e2e-recover, upgrade-test and test-kubeadm
-	@hack/test/all.sh $(foreach target,test-artifacts race test-rocksdb-versions fuzz-short conformance demo-migration e2e-recover upgrade-test test-kubeadm,'make $(target)')
+test-release: ## run what CI leaves out: test-artifacts, race, test-rocksdb-versions, fuzz-short, conformance, compare-faults, demo-migration, e2e-recover, upgrade-test and test-kubeadm
+	@hack/test/all.sh $(foreach target,test-artifacts race test-rocksdb-versions fuzz-short conformance compare-faults demo-migration e2e-recover upgrade-test test-kubeadm,'make $(target)')
 
 .PHONY: test-artifacts
 test-artifacts: artifact-test-tools $(GOTESTSUM) ## test the release's packages and licenses, the Dockerfile, and the dashboard in a browser

@@ -21,6 +21,9 @@ type Link struct {
 	Delay, Jitter time.Duration
 	// Rate is the bandwidth of each connection in bytes per second, or 0 for no limit (relays only).
 	Rate int
+	// UplinkRate is the bandwidth that all connections of the source share, in bytes per second, or 0 for no limit. They
+	// also share its queue, so one transfer delays all others (relays only).
+	UplinkRate int
 	// These are the fractions of packets that are dropped, duplicated and reordered. A relay carries byte
 	// streams, so it simulates a loss by delaying a chunk and everything after it.
 	DropRate, DuplicateRate, ReorderRate float64
@@ -29,6 +32,8 @@ type Link struct {
 const (
 	// retransmitDelay is how long a relay delays a lost chunk.
 	retransmitDelay = 200 * time.Millisecond
+	// maxUplinkQueueDelay is how long an uplink's queue grows before the senders have to wait.
+	maxUplinkQueueDelay = 250 * time.Millisecond
 	// ReorderDelay is the extra delay of a reordered packet.
 	ReorderDelay = 20 * time.Millisecond
 )
@@ -53,10 +58,14 @@ type Links struct {
 	// byPair and changed are guarded by mu. changed is closed and replaced on every change.
 	byPair  map[[2]int]Link
 	changed chan struct{}
+	// uplinkIdleAt holds the time at which each member's uplink has sent its queue. It is guarded by mu.
+	uplinkIdleAt map[int]time.Time
 }
 
 // NewLinks returns healthy links.
-func NewLinks() *Links { return &Links{byPair: map[[2]int]Link{}, changed: make(chan struct{})} }
+func NewLinks() *Links {
+	return &Links{byPair: map[[2]int]Link{}, changed: make(chan struct{}), uplinkIdleAt: map[int]time.Time{}}
+}
 
 // Between returns the current state of a link, and a channel that is closed on the next change.
 func (l *Links) Between(from, to int) (now Link, changed <-chan struct{}) {
@@ -67,18 +76,43 @@ func (l *Links) Between(from, to int) (now Link, changed <-chan struct{}) {
 
 // SetFault applies a fault to the selected links between n members, and heals all other links.
 func (l *Links) SetFault(n int, fault Link, selected func(from, to int) bool) {
+	l.Set(n, func(from, to int) Link {
+		if selected(from, to) {
+			return fault
+		}
+		return Link{}
+	})
+}
+
+// Set sets each link between n members.
+func (l *Links) Set(n int, linkOf func(from, to int) Link) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	clear(l.byPair)
 	for from := range n {
 		for to := range n {
-			if from != to && selected(from, to) {
-				l.byPair[[2]int{from, to}] = fault
+			if from != to {
+				l.byPair[[2]int{from, to}] = linkOf(from, to)
 			}
 		}
 	}
 	close(l.changed)
 	l.changed = make(chan struct{})
+}
+
+// enqueue queues data on a member's uplink, and returns the time at which it has been sent.
+func (l *Links) enqueue(from, sizeBytes, rate int) time.Time {
+	sentAt := time.Now()
+	if rate == 0 {
+		return sentAt
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if idleAt := l.uplinkIdleAt[from]; idleAt.After(sentAt) {
+		sentAt = idleAt
+	}
+	l.uplinkIdleAt[from] = sentAt.Add(time.Duration(sizeBytes) * time.Second / time.Duration(rate))
+	return l.uplinkIdleAt[from]
 }
 
 // Heal ends all faults.

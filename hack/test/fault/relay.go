@@ -76,8 +76,10 @@ func (r *relay) handle(in net.Conn, open *sync.Map) {
 		return l, changed
 	}
 	back := func() (Link, <-chan struct{}) { return r.Between(r.index, from.callerIndex()) }
-	both.Go(func() { pump(io.TeeReader(io.MultiReader(bytes.NewReader(first), in), from), in, out, there) })
-	both.Go(func() { pump(out, out, in, back) })
+	both.Go(func() {
+		r.pump(io.TeeReader(io.MultiReader(bytes.NewReader(first), in), from), in, out, from.callerIndex, there)
+	})
+	both.Go(func() { r.pump(out, out, in, func() int { return r.index }, back) })
 	both.Wait()
 }
 
@@ -153,20 +155,21 @@ type chunk struct {
 
 // pump copies one direction of a connection, in order. Data that was sent before the sender closed the
 // connection is still delivered.
-func pump(r io.Reader, from, to net.Conn, currentLink func() (Link, <-chan struct{})) {
+func (l *Links) pump(r io.Reader, from, to net.Conn, senderIndex func() int, currentLink func() (Link, <-chan struct{})) {
 	pieces := make(chan chunk, 64)
 	go func() {
 		defer close(pieces)
-		for {
-			b := make([]byte, 32<<10)
+		for b := make([]byte, 32<<10); ; {
 			n, err := r.Read(b)
 			if n > 0 {
-				l, _ := currentLink()
-				d := l.Latency()
-				if l.DropRate > 0 && RandomLinks(l.DropRate)(0, 0) {
+				link, _ := currentLink()
+				d := link.Latency()
+				if link.DropRate > 0 && RandomLinks(link.DropRate)(0, 0) {
 					d += retransmitDelay
 				}
-				pieces <- chunk{b[:n], time.Now().Add(d)}
+				sentAt := l.enqueue(senderIndex(), n, link.UplinkRate)
+				pieces <- chunk{bytes.Clone(b[:n]), sentAt.Add(d)}
+				time.Sleep(time.Until(sentAt) - maxUplinkQueueDelay)
 			}
 			if err != nil {
 				return
