@@ -102,16 +102,17 @@ func (s *settings) compareSchedule(ctx context.Context, c *comparison) error {
 		return err
 	}
 	var out strings.Builder
+	var worse []error
 	for i, step := range drawSchedule(c.Seed) {
 		fmt.Fprintf(&out, "seed %d, %v\n", c.Seed, step)
 		for _, r := range c.Servers {
 			counts := r.Runs[0].Steps[i]
 			fmt.Fprintf(&out, "  %-18s %v\n", r.Name, counts)
 			if err := counts.compareWith(c.Servers[0].Runs[0].Steps[i]); err != nil {
-				errs = append(errs, fmt.Errorf("seed %d, %v, %s: %w", c.Seed, step, r.Name, err))
+				worse = append(worse, fmt.Errorf("seed %d, %v, %s: %w", c.Seed, step, r.Name, err))
 			}
 		}
 	}
 	fmt.Print(out.String())
-	return errors.Join(errs...)
+	return errors.Join(worse...)
 }

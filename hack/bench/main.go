@@ -155,7 +155,11 @@ func (s *settings) validate() error {
 	}
 	for _, w := range s.Workloads {
 		if !slices.Contains(workloadNames(false), w) && !s.runsSchedules() {
-			return invalid("workload", w, "short, all, sick-member, fault-schedule, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
+			return invalid(
+				"workload",
+				w,
+				"short, all, sick-member, fault-schedule, or a comma-separated list of: "+strings.Join(workloadNames(false), ","),
+			)
 		}
 	}
 	for _, group := range s.Skip {

@@ -120,7 +120,10 @@ func hasRunInCluster(ctx context.Context, c *config.Config, info peer.ClusterInf
 		return false
 	}
 	isOwnURL := func(u string) bool {
-		return slices.ContainsFunc(config.URLStrings(c.AdvertisePeerURLs), func(own string) bool { return discovery.IsSameURL(ctx, u, own) })
+		return slices.ContainsFunc(
+			config.URLStrings(c.AdvertisePeerURLs),
+			func(own string) bool { return discovery.IsSameURL(ctx, u, own) },
+		)
 	}
 	return slices.ContainsFunc(info.Members, func(m peer.MemberInfo) bool {
 		return m.Name == c.Name && slices.ContainsFunc(m.PeerURLs, isOwnURL)

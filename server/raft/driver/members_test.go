@@ -119,7 +119,10 @@ func TestDeadLearnerIsNotPromoted(t *testing.T) {
 		d, peers := startWithStoppablePeers(t, 1)
 		change := func(kind state.MemberChangeKind) error {
 			time.Sleep(d.ElectionTimeout())
-			_, err := d.ChangeMembers(t.Context(), state.MemberChange{Kind: kind, Member: state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}})
+			_, err := d.ChangeMembers(
+				t.Context(),
+				state.MemberChange{Kind: kind, Member: state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}},
+			)
 			return err
 		}
 		if err := change(state.AddLearner); err != nil {

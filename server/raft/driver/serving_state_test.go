@@ -44,9 +44,9 @@ func TestServingState(t *testing.T) {
 		leader.isConnected.Store(true)
 		d.Start(leader, nil)
 		defer d.Close()
-		expect := func(when string, electionTimeouts time.Duration, want raftgroup.ServingState) {
+		expect := func(when string, electionTimeouts int, want raftgroup.ServingState) {
 			t.Helper()
-			time.Sleep(electionTimeouts * d.ElectionTimeout())
+			time.Sleep(time.Duration(electionTimeouts) * d.ElectionTimeout())
 			if got := d.Status().ServingState; got != want {
 				t.Fatalf("%s, the member %s", when, got)
 			}
