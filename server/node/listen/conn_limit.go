@@ -43,6 +43,7 @@ func (ls *listeners) limitClientConnections(c *config.Config) error {
 				"look for a client that leaks connections, or raise the file descriptor limit")
 		})
 	})
+	ls.connGate = newConnGate(n)
 	for _, e := range ls.clientEndpoints {
 		e.listener = grpcserver.LimitListener(e.listener, limit)
 	}

@@ -18,6 +18,7 @@ type listeners struct {
 	peerEndpoints, metricsEndpoints, clientEndpoints []*listenEndpoint
 	// hasHTTPOnlyEndpoints is true if some client endpoints serve only HTTP and the others only gRPC.
 	hasHTTPOnlyEndpoints bool
+	connGate             *connGate
 }
 
 // listenEndpoint is one listen address. It serves TLS, plaintext or both.

@@ -45,7 +45,6 @@ type Servers struct {
 	grpcGateway         *httpapi.Gateway
 	clientHTTPServers   []*http.Server
 	peerHTTPServers     []*http.Server
-	connGate            connGate
 	connMuxes           []cmux.CMux
 	tlsAcceptors        []*tlsAcceptor
 	serversWG           sync.WaitGroup

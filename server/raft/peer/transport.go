@@ -48,8 +48,9 @@ const (
 	snapshotStallTimeout = 10 * time.Second
 	// maxPeerCallBodyBytes limits the size of a forwarded request and of its response.
 	maxPeerCallBodyBytes = 1 << 20
-	// maxIdleConnsPerPeer limits the idle connections that are kept for forwarded requests.
-	maxIdleConnsPerPeer = 64
+	// maxIdleConnsPerPeer limits the idle connections that are kept for forwarded requests. A follower may forward
+	// hundreds of LeaseTimeToLive requests concurrently, and as many renewals to a leader that knows no batches.
+	maxIdleConnsPerPeer = 1024
 	// maxSnapshotHeaderBytes limits the Raft message that precedes a snapshot.
 	maxSnapshotHeaderBytes = 1 << 20
 )

@@ -232,11 +232,12 @@ var lastFoundWith = map[injectedBug]uint64{
 	bugEarlySwitch:       45,
 	bugFollowerExpires:   25,
 	bugNoAdmission:       9,
-	bugNoPeerDiscovery:   264,
+	bugNoPeerDiscovery:   75,
 	bugPartialRestore:    33,
+	bugRecycledSegment:   35,
 	bugRemovalOrder:      14,
 	bugSilentPeerIsEmpty: 21,
-	bugStaleChanges:      29,
+	bugStaleChanges:      131,
 	bugTornTail:          11,
 }
 
