@@ -306,6 +306,7 @@ func New(cfg Config) (*Driver, error) {
 	d.applyQueue.init()
 	d.compactionScanQueue.init()
 	d.leaderState.init()
+	d.renewalForwarder.singleCallSemaphore = make(chan struct{}, maxSingleRenewalCalls)
 	d.catchUp.isBehind = true
 	d.catchUp.caughtUpCh = make(chan struct{})
 	d.servingMonitor.state.Store(uint32(raftgroup.ServingSoon))

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,8 +21,9 @@ const (
 	maxSharedRenewalCalls = 4
 	// maxLeasesPerCall keeps a call and its response below the transport's limit of 1 MiB.
 	maxLeasesPerCall = 8192
-	// maxSingleRenewalCalls limits the concurrent calls of one batch to a leader that knows no batches.
-	maxSingleRenewalCalls = 64
+	// maxSingleRenewalCalls limits a follower's concurrent calls to a leader that knows no batches. Each needs a
+	// connection, and many more TLS handshakes at once would delay the heartbeats.
+	maxSingleRenewalCalls = 128
 )
 
 // renewalResult is the leader's response to a renewalBatch. Error is like that of a peerCallResponse.
@@ -32,6 +34,9 @@ type renewalResult struct {
 
 // renewalForwarder sends all renewals that are waiting on a follower to the leader in one call.
 type renewalForwarder struct {
+	// singleCallSemaphore has maxSingleRenewalCalls slots.
+	singleCallSemaphore chan struct{}
+
 	mu    sync.Mutex
 	queue []*renewalWaiter
 	// callerCount is the number of goroutines that run callLeaderForQueuedRenewals.
@@ -145,10 +150,16 @@ func (d *Driver) callLeaderForRenewals(ctx context.Context, kind string, batches
 // forwardSingleRenewals renews a batch on a leader of version 0.5 or earlier.
 func (d *Driver) forwardSingleRenewals(ctx context.Context, b renewalBatch) (ttlSeconds []int64, err error) {
 	ttlSeconds = make([]int64, len(b.LeaseIDs))
+	semaphore := d.renewalForwarder.singleCallSemaphore
 	calls, ctx := errgroup.WithContext(ctx)
-	calls.SetLimit(maxSingleRenewalCalls)
 	for i, id := range b.LeaseIDs {
+		select {
+		case semaphore <- struct{}{}:
+		case <-ctx.Done():
+			return nil, cmp.Or(calls.Wait(), context.Cause(ctx))
+		}
 		calls.Go(func() error {
+			defer func() { <-semaphore }()
 			resp, err := d.forwardLeaseRequest(ctx, peerCallLeaseRenew, peerCallKeyspaceLeaseRenew, leaseRequest{b.KeyspaceID, id})
 			ttlSeconds[i] = resp.LeaseTTLMillis / 1000
 			if errors.Is(err, lease.ErrNotFound) {

@@ -31,12 +31,16 @@ type distantLeader struct {
 	noPeers
 	leader *Driver
 	// isOld makes the leader reject batches, like version 0.5.
-	isOld bool
-	calls atomic.Int64
+	isOld                bool
+	calls, callsInFlight atomic.Int64
 }
 
 func (l *distantLeader) Call(ctx context.Context, _ uint64, kind string, body []byte) ([]byte, error) {
 	l.calls.Add(1)
+	defer l.callsInFlight.Add(-1)
+	if l.callsInFlight.Add(1) > maxSingleRenewalCalls+maxSharedRenewalCalls {
+		return json.Marshal(peerCallResponse{Error: "too many concurrent calls"})
+	}
 	time.Sleep(20 * time.Millisecond)
 	if l.isOld && (kind == peerCallSharedRenewals || kind == peerCallRenewals) {
 		return json.Marshal(peerCallResponse{Error: "unknown request"})
@@ -76,23 +80,25 @@ func sendHeartbeats(t *testing.T, d *Driver) {
 	time.Sleep(2 * d.cfg.TickInterval)
 }
 
-func TestConcurrentRenewalsShareCalls(t *testing.T) {
-	withFakeTime(t, func(t *testing.T) {
-		const clients = 100
-		d, transport := startFollower(t, clients, false)
-		var renewals sync.WaitGroup
-		for id := lease.ID(1); id <= clients; id++ {
-			renewals.Go(func() {
-				if ttl, err := renew(t, d, id); err != nil || ttl != 100+int64(id) {
-					t.Errorf("lease %d is renewed for %d s: %v", id, ttl, err)
-				}
-			})
-		}
-		renewals.Wait()
-		if n := transport.calls.Load(); n > maxSharedRenewalCalls+1 {
-			t.Errorf("%d calls", n)
-		}
-	})
+func TestConcurrentRenewalsNeedFewConnections(t *testing.T) {
+	for _, isOld := range []bool{false, true} {
+		withFakeTime(t, func(t *testing.T) {
+			const clients = 300
+			d, transport := startFollower(t, clients, isOld)
+			var renewals sync.WaitGroup
+			for id := lease.ID(1); id <= clients; id++ {
+				renewals.Go(func() {
+					if ttl, err := renew(t, d, id); err != nil || ttl != 100+int64(id) {
+						t.Errorf("old leader %t: lease %d is renewed for %d s: %v", isOld, id, ttl, err)
+					}
+				})
+			}
+			renewals.Wait()
+			if n := transport.calls.Load(); !isOld && n > maxSharedRenewalCalls+1 {
+				t.Errorf("%d calls", n)
+			}
+		})
+	}
 }
 
 // The response for an expired lease waits until the lease is revoked.
