@@ -73,7 +73,7 @@ func (s *settings) compareSchedules(ctx context.Context) ([]comparison, error) {
 		return all, err
 	}
 	if err := errors.Join(errs...); err != nil {
-		return all, fmt.Errorf("the members' logs are in %s; repeat a seed with -seeds:\n%w", s.outDir, err)
+		return all, fmt.Errorf("the members' logs are in %s; repeat a seed with make compare-faults SCHEDULES=N:\n%w", s.outDir, err)
 	}
 	fmt.Printf("MetaStore was within the tolerances in all %d schedules\n", len(s.Seeds))
 	return all, nil

@@ -15,11 +15,11 @@ BOTH_ENGINES := rocksdb,memory
 DEFAULT_BENCH_ROUNDS = $(if $(filter aging small-cluster,$(WORKLOAD)),1,5)
 
 .PHONY: compare-faults
-compare-faults: build ## run seeded schedules of faults against etcd and MetaStore, and fail if MetaStore's clients do worse; options: SEEDS= (1-30), ENGINE=, PARALLEL=
+compare-faults: build ## run seeded schedules of faults against etcd and MetaStore, and fail if MetaStore's clients do worse; options: SCHEDULES= (the seeds, 1-30), ENGINE=, PARALLEL=
 	@hack/cluster/kubernetes/binaries.sh etcd
 	@go build -o bin/ ./hack/bench
 	@bin/bench -etcd $(METASTORE_CACHE)/kubernetes/bin/etcd -workload fault-schedule -engine '$(or $(ENGINE),rocksdb)' \
-	  -seeds '$(or $(SEEDS),1-30)' -parallel $(or $(PARALLEL),2) -out dist/compare-faults
+	  -seeds '$(or $(SCHEDULES),1-30)' -parallel $(or $(PARALLEL),2) -out dist/compare-faults
 
 .PHONY: backup-bench
 backup-bench: build ## benchmark backing up KEYS keys, concurrent puts, and the restore compared with etcdutl and etcd; options: ROUNDS=, ENGINE=, SCRATCH= (the working directory)
