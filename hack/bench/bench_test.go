@@ -94,7 +94,7 @@ func TestStepIsWorseOnlyBeyondTheTolerance(t *testing.T) {
 		{election, stepCounts{LeaderChanges: 4}, "4 leader changes"},
 	} {
 		c.got.Requests = c.etcd.Requests
-		err := c.got.compareWith(c.etcd)
+		err := c.got.compareWith(c.etcd, new(scheduledFault))
 		if (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(err.Error(), c.want) {
 			t.Errorf("%v: got %v, want %q", c.got, err, c.want)
 		}

@@ -53,6 +53,8 @@ type scheduledFault struct {
 	limitsUplinks bool
 	// bulkInterval is the time between two large writes, or 0 for none.
 	bulkInterval time.Duration
+	// snapshotRetries is how often a leader may repeat a snapshot that the fault keeps the victim from storing.
+	snapshotRetries int
 	// inject starts the fault, if there is more to it. Links and disks are healed after stepTime, even if it still runs.
 	inject func(ctx context.Context, r *stepRun) error
 }
@@ -63,7 +65,7 @@ var scheduledFaults = []*scheduledFault{
 	{name: "cannot send", hasVictim: true, inject: cutLinks(fault.LinksFrom)},
 	{name: "cannot receive", hasVictim: true, inject: cutLinks(fault.LinksTo)},
 	{name: "slow disk", hasVictim: true, inject: delayVictimSyncs(slowSyncTime)},
-	{name: "hung disk", hasVictim: true, inject: delayVictimSyncs(time.Hour)},
+	{name: "hung disk", hasVictim: true, snapshotRetries: 1, inject: delayVictimSyncs(time.Hour)},
 	{name: "slow disks", bulkInterval: 100 * time.Millisecond, inject: delayEverySync},
 	{name: "restart", hasVictim: true, limitsUplinks: true, inject: restartBehind},
 	{name: "replacement", hasVictim: true, limitsUplinks: true, inject: replaceVictim},

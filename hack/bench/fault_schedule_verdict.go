@@ -31,7 +31,7 @@ func (c stepCounts) String() string {
 }
 
 // compareWith returns an error for each count that exceeds etcd's by more than its tolerance.
-func (c stepCounts) compareWith(etcd stepCounts) error {
+func (c stepCounts) compareWith(etcd stepCounts, f *scheduledFault) error {
 	var errs []error
 	check := func(what string, got, base, tolerance int) {
 		if got > base+tolerance {
@@ -50,7 +50,7 @@ func (c stepCounts) compareWith(etcd stepCounts) error {
 	check("lost leases", c.LostLeases, etcd.LostLeases, 0)
 	check("silent watches", c.SilentWatches, etcd.SilentWatches, 0)
 	check("leader changes", c.LeaderChanges, etcd.LeaderChanges, termTolerance)
-	check("snapshots", c.Snapshots, etcd.Snapshots, 1) // The servers truncate their logs at different times.
+	check("snapshots", c.Snapshots, etcd.Snapshots, 1+f.snapshotRetries) // The servers truncate their logs at different times.
 	return errors.Join(errs...)
 }
 
@@ -108,7 +108,7 @@ func (s *settings) compareSchedule(ctx context.Context, c *comparison) error {
 		for _, r := range c.Servers {
 			counts := r.Runs[0].Steps[i]
 			fmt.Fprintf(&out, "  %-18s %v\n", r.Name, counts)
-			if err := counts.compareWith(c.Servers[0].Runs[0].Steps[i]); err != nil {
+			if err := counts.compareWith(c.Servers[0].Runs[0].Steps[i], step.fault); err != nil {
 				worse = append(worse, fmt.Errorf("seed %d, %v, %s: %w", c.Seed, step, r.Name, err))
 			}
 		}
