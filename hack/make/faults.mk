@@ -8,8 +8,8 @@ sim: require-go ## simulate SEEDS clusters with injected faults; a failure print
 SEEDS ?= 1000
 
 .PHONY: faults
-faults: test-packages ## run CYCLES rounds of kills, power loss, partitions and disk faults against real members, and catch up a member that is REVISIONS behind; STORAGE_ENGINE= selects one engine
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestFaults|TestVolume' -v -timeout 0 -count=1 -parallel 2 \
+faults: test-packages kube-assets ## run CYCLES rounds of kills, power loss, partitions and disk faults against real members, and catch up a member that is REVISIONS behind; STORAGE_ENGINE= selects one engine
+	@$(WITH_ROCKSDB) env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestFaults|TestVolume' -v -timeout 0 -count=1 -parallel 2 \
 	  -faults.cycles=$(CYCLES) -faults.revisions=$(REVISIONS) -member.engine=$(STORAGE_ENGINE)
 CYCLES         ?= 500
 REVISIONS      ?= 1000000
