@@ -12,7 +12,7 @@ import (
 // lookupTimeout limits the DNS lookups for one comparison. The name of a member that is down may not resolve.
 const lookupTimeout = 2 * time.Second
 
-// IsSameURL reports whether two peer URLs lead to the same listener, however they spell its host: an IPv6 address has
+// IsSameURL reports whether two peer URLs name the same listener, however they spell its host: an IPv6 address has
 // several forms, and a name stands for its addresses.
 func IsSameURL(ctx context.Context, a, b string) bool {
 	if a == b {

@@ -83,7 +83,7 @@ func (k *Keyspace) shouldRedirect(h *call.Metadata, request any, st *raftgroup.S
 		// for that too, so it must come no earlier than on a stream that had stayed open.
 		return (cannotRenewLeases(*st) || servesNoData) && !st.IsLeaderless
 	}
-	// The client would reopen a watch forever, and so never learn that the member has no use of a leader.
+	// The client would reopen a watch forever, and so never learn that the member has no usable leader.
 	if h.RequiresLeader && (st.LeaderID == 0 || m.IsBidirectional) {
 		return false
 	}
