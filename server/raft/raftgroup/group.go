@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"sync/atomic"
 	"time"
 
@@ -521,52 +520,5 @@ func (r *Group) ApplyDone(a *ApplyBatch, done ApplyResult) error {
 // The raft goroutine calls Err after every step, and after a panic, because Raft panics when it cannot read
 // an entry that it needs.
 func (r *Group) Err() error { return r.storage.fatalErr }
-
-// Status returns the most recently published status. It may be called from any goroutine.
-func (r *Group) Status() Status { return *r.status.Load() }
-
-// publishStatus updates the status that Status returns.
-func (r *Group) publishStatus() {
-	bs := r.rawNode.BasicStatus()
-	m := r.storage.stateMachine.Load()
-	applied, _ := m.AppliedIndexAndTerm()
-	s := Status{
-		ClusterID: r.clusterID, ID: r.memberID, LeaderID: r.leaderID, Term: bs.GetTerm(),
-		CommitIndex: max(bs.GetCommit(), applied), AppliedIndex: applied, LeaderChangeCount: r.leaderChangeCount,
-	}
-	conf := m.ConfState()
-	for _, l := range conf.Learners {
-		s.IsLearner = s.IsLearner || l == r.memberID
-		if r.isLeader && r.peerHealth.isSilent(l) {
-			s.SilentLearnerIDs = append(s.SilentLearnerIDs, l)
-		}
-	}
-	voters := 0
-	if r.isLeader {
-		progress := make(map[uint64]uint64, len(conf.Voters)+len(conf.Learners))
-		r.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-			progress[id] = pr.Match
-			if kind == raft.ProgressTypePeer {
-				voters++
-			}
-		})
-		if old := r.status.Load(); old != nil && maps.Equal(old.MatchIndexByMember, progress) {
-			progress = old.MatchIndexByMember
-		}
-		s.MatchIndexByMember = progress
-	}
-	r.status.Store(&s)
-	// Evict the entries that this member has applied and, if it is the leader, that all members have
-	// received.
-	for _, match := range s.MatchIndexByMember {
-		applied = min(applied, match)
-	}
-	r.storage.log.EvictCache(min(applied, r.ReleasedIndex()))
-	// The voter count comes from Raft's configuration, not from the state machine, because Raft's
-	// configuration determines which entries are committed.
-	r.isSoleVoter = voters == 1
-	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.isAwaitingFirstCommitInTerm() &&
-		bs.RaftState == raft.StateLeader, bs.GetCommit())
-}
 
 func formatMemberID(id uint64) string { return fmt.Sprintf("%x", id) }

@@ -1,7 +1,11 @@
 package raftgroup
 
 import (
+	"maps"
 	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
 
 	"metastore.io/metastore/server/store/state"
 )
@@ -57,4 +61,51 @@ type SoftDeletedKeyspace struct {
 	SizeBytes int64
 	// PurgeAt is when the keyspace will be purged. It is purged earlier if the members run low on space.
 	PurgeAt time.Time
+}
+
+// Status returns the most recently published status. It may be called from any goroutine.
+func (r *Group) Status() Status { return *r.status.Load() }
+
+// publishStatus updates the status that Status returns.
+func (r *Group) publishStatus() {
+	bs := r.rawNode.BasicStatus()
+	m := r.storage.stateMachine.Load()
+	applied, _ := m.AppliedIndexAndTerm()
+	s := Status{
+		ClusterID: r.clusterID, ID: r.memberID, LeaderID: r.leaderID, Term: bs.GetTerm(),
+		CommitIndex: max(bs.GetCommit(), applied), AppliedIndex: applied, LeaderChangeCount: r.leaderChangeCount,
+	}
+	conf := m.ConfState()
+	for _, l := range conf.Learners {
+		s.IsLearner = s.IsLearner || l == r.memberID
+		if r.isLeader && r.peerHealth.isSilent(l) {
+			s.SilentLearnerIDs = append(s.SilentLearnerIDs, l)
+		}
+	}
+	voters := 0
+	if r.isLeader {
+		progress := make(map[uint64]uint64, len(conf.Voters)+len(conf.Learners))
+		r.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
+			progress[id] = pr.Match
+			if kind == raft.ProgressTypePeer {
+				voters++
+			}
+		})
+		if old := r.status.Load(); old != nil && maps.Equal(old.MatchIndexByMember, progress) {
+			progress = old.MatchIndexByMember
+		}
+		s.MatchIndexByMember = progress
+	}
+	r.status.Store(&s)
+	// Evict the entries that this member has applied and, if it is the leader, that all members have
+	// received.
+	for _, match := range s.MatchIndexByMember {
+		applied = min(applied, match)
+	}
+	r.storage.log.EvictCache(min(applied, r.ReleasedIndex()))
+	// The voter count comes from Raft's configuration, not from the state machine, because Raft's
+	// configuration determines which entries are committed.
+	r.isSoleVoter = voters == 1
+	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.isAwaitingFirstCommitInTerm() &&
+		bs.RaftState == raft.StateLeader, bs.GetCommit())
 }
